@@ -42,8 +42,7 @@ pub enum Refusal {
 /// The remedy for a member whose files are unusable and cannot be restored. It is a full sentence that follows
 /// the one about restoring the files.
 pub const REPLACEMENT: &str = "If that is not possible, and a majority of the other members is running, replace this \
-     member with an empty node: move everything but the folder `data` out of its directory, start it, and run \
-     `holdfast cluster replace` with its name";
+     member with an empty node: set its Raft state aside, start it, and run `holdfast cluster replace` with its name";
 
 /// The former name of [`REPLACEMENT`].
 #[doc(hidden)]

@@ -63,8 +63,8 @@ pub enum Mismatch {
     /// State and snapshot come from different histories.
     #[error(
         "the store has applied {state}, and the log agrees, but the published snapshot ends \
-         at {snapshot}: they come from different histories. The store was not changed. Remove \
-         the file that does not belong to this node, or restore the directory to its latest \
+         at {snapshot}: they come from different histories. The store was not changed. Move \
+         aside the file that does not belong to this node, or restore the directory to its latest \
          state, {NEVER_OLDER}. {REPLACEMENT}"
     )]
     SnapshotDiverged {

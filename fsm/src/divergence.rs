@@ -32,7 +32,7 @@ impl Contradicted {
             Self::Kept => {
                 "A store of this node was set aside before (store/stale-*.redb), so this one \
                  is left unchanged: the snapshot or log may also be wrong. To rebuild once \
-                 more, inspect and remove the stale store, then start the node"
+                 more, move the stale store to another directory, then start the node"
             }
         }
     }

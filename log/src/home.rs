@@ -436,7 +436,7 @@ pub const fn replacement(group: u64) -> &'static str {
 }
 
 /// The remedy if the directory of an additional group is unusable.
-const GROUP_REPLACEMENT: &str = "This applies to the directory of this group alone: move it away, and the group is recreated \
+const GROUP_REPLACEMENT: &str = "This applies to the directory of this group alone: move it away and keep it, and the group is recreated \
     there under a new member id";
 
 /// Checks that the identity file matches the log. A member that lost its log also lost its vote, so

@@ -6,8 +6,9 @@ use crate::common::{
 };
 use crate::released::lone;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const KEYS: u32 = 50;
 
@@ -155,4 +156,50 @@ fn one_member_recovers_after_permanent_quorum_loss() {
         (listens(ports) && http(ports, "GET", "/readyz", b"").0 == 200).then_some(())
     });
     has_all(ports);
+}
+
+fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|it| files(&it.expect("an entry").path())).collect(),
+        Err(_) => [(path.to_owned(), fs::read(path).expect("a file"))].into(),
+    }
+}
+
+#[test]
+fn a_preview_changes_nothing_and_a_restore_in_place_keeps_the_records() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut trio, image) = (formed(dir.path()), dir.path().join("image"));
+    let run = |args: &[&str], code, words| {
+        let output = holdfast(args);
+        let said = stdout(&output) + &stderr(&output);
+        assert!(output.status.code() == Some(code) && said.contains(words), "{args:?}: {said}");
+    };
+    let data = trio.data(0);
+    let set_aside = ["recover", text(&data), "--set-aside"];
+    let export = ["export", text(&image), "--data-dir", text(&data)];
+    let import = |image| ["import", image, "--name", "n1", "--data-dir", text(&data)];
+    for args in [&set_aside[..2], &set_aside, &export] {
+        run(args, 1, "another process");
+    }
+    crash_with_everything_on_n1(&mut trio);
+    fs::remove_file(data.join("lock")).expect("removed");
+    let (before, records) = (files(&data), files(&data.join("data")));
+    run(&set_aside[..2], 1, "holds the state");
+    run(&export, 0, "is intact");
+    run(&import(text(&image)), 1, "--set-aside");
+    assert!(files(&data) == before);
+
+    run(&set_aside, 0, "before-recovery-1");
+    run(&set_aside, 0, "no Raft state");
+    trio.start(0, binary(), &[]);
+    eventually("an empty member", || data.join("identity").exists().then_some(()));
+    trio.kill(0);
+    run(&import("/dev/null"), 1, "nothing was imported");
+    run(&import(text(&image)), 0, "only member");
+    assert!(files(&data.join("data")) == records);
+    let (_node, port) = lone(&data);
+    has_all(port);
+
+    fs::create_dir_all(dir.path().join("var/log")).expect("created");
+    run(&["recover", text(&dir.path().join("var")), "--set-aside"], 1, "check the path");
 }

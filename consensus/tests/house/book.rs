@@ -1,7 +1,7 @@
 //! The book stays within its word limit, and its listings equal their sources.
 
 use super::links::pages;
-use super::{read, root};
+use super::{read, root, workspace};
 use std::{env, fs};
 
 const BOOK_WORDS_MAX: usize = 50_000;
@@ -109,6 +109,31 @@ fn book_stays_within_word_limit() {
     }
     println!("{total:>6} in total");
     assert!((1..=BOOK_WORDS_MAX).contains(&total), "{total} words, at most {BOOK_WORDS_MAX}");
+}
+
+/// A data directory may hold the last copy of records or of metadata. Advice sets the Raft state aside instead.
+#[test]
+fn no_page_or_message_advises_destroying_a_directory() {
+    let objects = [
+        "its directory",
+        "its data directory",
+        "the data directory",
+        "their director",
+        "their data director",
+    ];
+    let verbs = ["delete", "remove", "empty", "wipe", "clear"];
+    let mut phrases = verbs.map(|verb| objects.map(|it| format!(" {verb} {it}"))).concat();
+    let others =
+        [" rm -", "`rm -", "with empty data director", "empty data_dir", "move everything"];
+    phrases.extend(others.map(str::to_owned));
+    let is_product = |path: &str| !["test", "sim/", "chaos/"].iter().any(|it| path.contains(it));
+    let sources =
+        workspace().into_iter().filter(|it| is_product(&it.path)).map(|it| (it.path, it.text));
+    for (name, text) in book_pages().chain(sources) {
+        let words = text.split_whitespace().filter(|word| !["\\", "///", "//!"].contains(word));
+        let text = words.collect::<Vec<_>>().join(" ").to_lowercase();
+        assert_eq!(phrases.iter().find(|phrase| text.contains(*phrase)), None, "in {name}");
+    }
 }
 
 #[test]

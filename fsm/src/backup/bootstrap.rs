@@ -71,7 +71,7 @@ impl<R: Read + Send + 'static> SnapshotSource for Frames<R> {
 }
 
 /// Bootstraps a cluster of one member from the state of a metadata group, in an empty data directory. Other nodes
-/// can then join it. After an error the directory must be emptied. [`restore`](super::restore) also handles streams.
+/// can then join it. After an error, discard what it wrote. [`restore`](super::restore) also handles streams.
 ///
 /// # Errors
 /// [`BackupError`].

@@ -41,7 +41,8 @@ pub struct LastState<D: Disk> {
 /// has corrupt entries that no peer can repair.
 ///
 /// # Errors
-/// [`BackupError`]. The directory changes only as it would at a normal start.
+/// [`BackupError`]. The directory changes only as it would at a normal start. An
+/// [`Overlay`](holdfast_log::Overlay) prevents that.
 pub fn last_state<D: Disk>(
     disk: D,
     options: &HomeOptions,
@@ -69,8 +70,9 @@ pub fn last_state_of<D: Disk>(
         let settings = StoreOptions { group, ..settings(cluster, epoch) };
         start_with(home, disk, settings, decide).map_err(start_error)?
     } else {
-        let partitions = if group == 0 { Partitions::Here } else { Partitions::Elsewhere };
-        let directory = Directory::open_group(disk, group, options, settings, partitions);
+        // The state does not depend on the partition records.
+        let directory =
+            Directory::open_group(disk, group, options, settings, Partitions::Elsewhere);
         let directory = directory.map_err(|why| rejected(why.to_string()))?;
         directory.open_store(decide).map_err(|why| rejected(why.to_string()))?
     };

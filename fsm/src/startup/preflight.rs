@@ -6,7 +6,7 @@
 //!
 //! With the directory locked, they verify that this process can use every file, that the partition
 //! directories belong to this node, that the store belongs to this cluster and matches the log
-//! ([`decide_online`]), and that a peer exists to repair corrupt entries ([`refuse_alone`]). A fenced log is too
+//! (the restart decision), and that a peer exists to repair corrupt entries ([`refuse_alone`]). A fenced log is too
 //! unreliable to compare with. A directory without an identity must not contain a store or snapshots,
 //! because that means that their log was lost.
 
@@ -16,7 +16,7 @@ use super::open::facts;
 use super::{Partitions, StoreSettings};
 use crate::backup::{IMPORT, RECOVERY};
 use crate::metastore::Metastore;
-use crate::plane::{DATA_DIRS, PartitionStorage};
+use crate::plane::{DATA_DIRS, PartitionStorage, Volume};
 use crate::storage::ballast;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions};
 use holdfast_consensus::fault::{NEVER_OLDER, StoreFault};
@@ -149,8 +149,15 @@ impl<D: Disk> Admit<D> for Preflight {
         if identity.state == IdentityState::Empty {
             return self.check_no_store(disk);
         }
+        // A new member may start on any records. A restored cluster also takes back those of its predecessor.
+        let may_inherit = |owner: &Volume| match Metastore::inspect(disk, &self.settings(identity))
+        {
+            Ok(Some(store)) => store.state_epoch != 0 && owner.node == identity.name,
+            _ => disk.is_dir(STORE_FILE).is_err_and(|e| e.kind() == io::ErrorKind::NotFound),
+        };
         if self.partitions == Partitions::Here
-            && let Err(why) = PartitionStorage::check(disk, identity.cluster, &identity.name)
+            && let Err(why) =
+                PartitionStorage::check_heir(disk, identity.cluster, &identity.name, may_inherit)
         {
             return self.reject(Stage::Plane, why.to_string());
         }
@@ -193,7 +200,7 @@ fn lost_log_error(group: u64, what: &str) -> String {
     format!(
         "the data directory holds {what}, but no log and no identity file of the member that it belonged to: that log was \
          lost. Nothing was changed. Put back the whole data directory as it was when the node last ran, {NEVER_OLDER}; \
-         for a node that never belonged to a cluster, move what is left of the other one out of the data directory. \
+         if the files are those of a former member, set its Raft state aside. \
          {}",
         replacement(group)
     )

@@ -14,10 +14,21 @@ use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// Bytes of a page.
 const PAGE: usize = 4096;
+
+/// Where an overlay keeps the changes that exceed its memory.
+#[derive(Debug)]
+struct Scratch<F> {
+    /// The limit for the changes of one file in memory.
+    memory_bytes: usize,
+    /// The argument of `create`.
+    dir: PathBuf,
+    create: fn(&Path) -> io::Result<F>,
+}
 
 /// How a path changed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -67,6 +78,7 @@ struct Inner<D: Disk> {
     names: Mutex<Names<D::File>>,
     /// The first permission error, if any.
     denied: Mutex<Option<String>>,
+    scratch: Option<Arc<Scratch<D::File>>>,
 }
 
 type Names<F> = BTreeMap<String, Node<F>>;
@@ -103,6 +115,8 @@ struct Content<F> {
     visible: u64,
     len: u64,
     pages: BTreeMap<u64, Vec<u8>>,
+    /// A temporary file with pages at their own offsets, and a flag for each page that it has. `pages` is newer.
+    spilled: Option<(F, Vec<bool>)>,
 }
 
 fn error(kind: io::ErrorKind, path: &str) -> io::Error {
@@ -133,6 +147,25 @@ impl<D: Disk> Overlay<D> {
     /// Any error from listing the root. The error for a subdirectory is returned when that
     /// directory is listed.
     pub fn over(below: D) -> io::Result<Self> {
+        Self::new(below, None)
+    }
+
+    /// Like [`Overlay::over`], for reading a state instead of predicting a start. The underlying disk may be read-only.
+    /// A file's changes beyond `memory_bytes` go to a temporary file, which `create(dir)` returns.
+    ///
+    /// # Errors
+    /// As [`Overlay::over`].
+    #[doc(hidden)]
+    pub fn with_scratch(
+        below: D,
+        memory_bytes: usize,
+        dir: PathBuf,
+        create: fn(&Path) -> io::Result<D::File>,
+    ) -> io::Result<Self> {
+        Self::new(below, Some(Arc::new(Scratch { memory_bytes, dir, create })))
+    }
+
+    fn new(below: D, scratch: Option<Arc<Scratch<D::File>>>) -> io::Result<Self> {
         let mut names = BTreeMap::new();
         let mut dirs = vec![String::new()];
         let mut denied = None;
@@ -163,7 +196,7 @@ impl<D: Disk> Overlay<D> {
         }
         let before = names.clone();
         let (names, denied) = (Mutex::new(names), Mutex::new(denied));
-        Ok(Self(Arc::new(Inner { below, before, names, denied })))
+        Ok(Self(Arc::new(Inner { below, before, names, denied, scratch })))
     }
 
     /// Returns what this process was denied permission to read, if anything. Another user might
@@ -228,12 +261,12 @@ impl<D: Disk> Overlay<D> {
 
 impl<F: DiskFile> Body<F> {
     fn over(origin: String) -> Self {
-        let content = Content { below: None, visible: 0, len: 0, pages: BTreeMap::new() };
-        Self { origin: Some(origin), content: RwLock::new(content) }
+        Self { origin: Some(origin), ..Self::empty() }
     }
 
     fn empty() -> Self {
-        let content = Content { below: None, visible: 0, len: 0, pages: BTreeMap::new() };
+        let content =
+            Content { below: None, visible: 0, len: 0, pages: BTreeMap::new(), spilled: None };
         Self { origin: None, content: RwLock::new(content) }
     }
 
@@ -265,16 +298,16 @@ impl<F: DiskFile> Body<F> {
         // A range that was truncated and then extended again reads as zeros.
         let cut = now != before || content.visible < before;
         let mut first = cut.then_some(now.min(before).min(content.visible));
-        for (page, bytes) in &content.pages {
+        let is_written =
+            |page: &u64| content.pages.contains_key(page) || content.spill_file(*page).is_some();
+        for page in (0..before.min(now).div_ceil(PAGE as u64)).filter(is_written) {
             let start = page * PAGE as u64;
             let len =
                 usize::try_from(before.min(now).saturating_sub(start)).unwrap_or(PAGE).min(PAGE);
-            if len == 0 {
-                break;
-            }
-            let mut old = vec![0; len];
+            let (mut old, mut new) = (vec![0; len], vec![0; len]);
+            content.read(start, &mut new)?;
             file.read_at(start, &mut old)?;
-            if let Some(at) = old.iter().zip(bytes).position(|(old, new)| old != new) {
+            if let Some(at) = old.iter().zip(&new).position(|(old, new)| old != new) {
                 let at = start + at as u64;
                 first = Some(first.map_or(at, |first| first.min(at)));
                 break;
@@ -285,6 +318,27 @@ impl<F: DiskFile> Body<F> {
 }
 
 impl<F: DiskFile> Content<F> {
+    /// The temporary file, if it has this page.
+    fn spill_file(&self, page: u64) -> Option<&F> {
+        let (file, flags) = self.spilled.as_ref()?;
+        flags.get(to_usize(page))?.then_some(file)
+    }
+
+    /// Moves all pages from memory to the temporary file.
+    fn spill(&mut self, scratch: &Scratch<F>) -> io::Result<()> {
+        let (file, flags) = match &mut self.spilled {
+            Some(spilled) => spilled,
+            none => none.insert(((scratch.create)(&scratch.dir)?, Vec::new())),
+        };
+        flags.resize(to_usize(self.len.div_ceil(PAGE as u64)), false);
+        for (page, bytes) in &self.pages {
+            file.write_at(page * PAGE as u64, bytes)?;
+            flags[to_usize(*page)] = true;
+        }
+        self.pages.clear();
+        Ok(())
+    }
+
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         let end = offset.checked_add(into.len() as u64).filter(|end| *end <= self.len);
         let Some(end) = end else {
@@ -298,11 +352,15 @@ impl<F: DiskFile> Content<F> {
             _ => into[..below].fill(0),
         }
         into[below..].fill(0);
-        for (page, bytes) in self.pages.range(offset / PAGE as u64..end.div_ceil(PAGE as u64)) {
+        for page in offset / PAGE as u64..end.div_ceil(PAGE as u64) {
             let start = page * PAGE as u64;
             let (from, to) = (start.max(offset), (start + PAGE as u64).min(end));
-            let source = &bytes[to_usize(from - start)..to_usize(to - start)];
-            into[to_usize(from - offset)..to_usize(to - offset)].copy_from_slice(source);
+            let target = &mut into[to_usize(from - offset)..to_usize(to - offset)];
+            if let Some(bytes) = self.pages.get(&page) {
+                target.copy_from_slice(&bytes[to_usize(from - start)..to_usize(to - start)]);
+            } else if let Some(file) = self.spill_file(page) {
+                file.read_at(from, target)?;
+            }
         }
         Ok(())
     }
@@ -315,7 +373,9 @@ impl<F: DiskFile> Content<F> {
             let (piece, more) = rest.split_at(rest.len().min(PAGE - inside));
             let start = page * PAGE as u64;
             let blank = start >= self.visible && piece.iter().all(|byte| *byte == 0);
-            if self.pages.contains_key(&page) || !blank {
+            if let Some(file) = self.spill_file(page).filter(|_| !self.pages.contains_key(&page)) {
+                file.write_at(at, piece)?;
+            } else if self.pages.contains_key(&page) || !blank {
                 if !self.pages.contains_key(&page) {
                     let mut bytes = vec![0; PAGE];
                     let below = to_usize(self.visible.saturating_sub(start).min(PAGE as u64));
@@ -335,8 +395,14 @@ impl<F: DiskFile> Content<F> {
         Ok(())
     }
 
-    fn set_len(&mut self, len: u64) {
+    fn set_len(&mut self, len: u64) -> io::Result<()> {
         if len < self.len {
+            if let Some(file) = self.spill_file(len / PAGE as u64) {
+                file.write_at(len, &[0; PAGE][to_usize(len % PAGE as u64)..])?;
+            }
+            if let Some((_, flags)) = &mut self.spilled {
+                flags.truncate(to_usize(len.div_ceil(PAGE as u64)));
+            }
             self.visible = self.visible.min(len);
             self.pages.split_off(&len.div_ceil(PAGE as u64));
             if let Some(bytes) = self.pages.get_mut(&(len / PAGE as u64)) {
@@ -344,6 +410,7 @@ impl<F: DiskFile> Content<F> {
             }
         }
         self.len = len;
+        Ok(())
     }
 }
 
@@ -373,7 +440,7 @@ impl<D: Disk> Disk for Overlay<D> {
         body.open(&self.0.below).inspect_err(|e| {
             record_denial(&mut self.0.denied.lock().unwrap_or_else(PoisonError::into_inner), e);
         })?;
-        Ok(OverlayFile { body, writable: mode != Mode::Read })
+        Ok(OverlayFile { body, writable: mode != Mode::Read, scratch: self.0.scratch.clone() })
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -464,6 +531,9 @@ impl<D: Disk> Disk for Overlay<D> {
     }
 
     fn permits(&self, path: &str) -> io::Result<()> {
+        if self.0.scratch.is_some() {
+            return Ok(());
+        }
         let result = self.0.below.permits(path);
         if result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied)
             && let Some(Node::File(body)) = self.names().get(path).cloned()
@@ -503,6 +573,7 @@ fn exists<F>(names: &Names<F>, dir: &str) -> io::Result<()> {
 pub struct OverlayFile<F> {
     body: Arc<Body<F>>,
     writable: bool,
+    scratch: Option<Arc<Scratch<F>>>,
 }
 
 impl<F> OverlayFile<F> {
@@ -521,8 +592,7 @@ impl<F: DiskFile> DiskFile for OverlayFile<F> {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.body.writing().set_len(len);
-        Ok(())
+        self.body.writing().set_len(len)
     }
 
     /// There is always space in memory.
@@ -537,7 +607,15 @@ impl<F: DiskFile> DiskFile for OverlayFile<F> {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.check_writable()?;
-        self.body.writing().write(offset, data)
+        let mut content = self.body.writing();
+        content.write(offset, data)?;
+        let scratch =
+            self.scratch.as_ref().filter(|it| content.pages.len() * PAGE > it.memory_bytes);
+        scratch.map_or(Ok(()), |scratch| content.spill(scratch)).map_err(|e| {
+            io::Error::other(format!(
+                "{e}; set TMPDIR to a directory with space for a copy of the state"
+            ))
+        })
     }
 
     fn sync(&self) -> io::Result<()> {

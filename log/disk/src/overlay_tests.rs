@@ -102,7 +102,13 @@ fn overlay_matches_a_disk_without_modifying_it() {
     for seed in 0..300 {
         let (disk, real) = (below(), below());
         let (before, trace) = (tree(&disk), disk.trace_hash());
-        let overlay = Overlay::over(disk.clone()).unwrap();
+        let create = |_: &Path| MemDisk::new().open("scratch", Mode::CreateNew);
+        let overlay = match to_usize(seed % 3) {
+            2 => Overlay::over(disk.clone()).unwrap(),
+            pages => {
+                Overlay::with_scratch(disk.clone(), pages * PAGE, PathBuf::new(), create).unwrap()
+            }
+        };
         let (mut one, mut two) = (SplitMix64::new(seed), SplitMix64::new(seed));
         for step in 0..40 {
             let (mine, theirs) =
@@ -112,6 +118,9 @@ fn overlay_matches_a_disk_without_modifying_it() {
             assert!(tree(&overlay) == tree(&real), "seed {seed}, step {step}");
         }
         check_changes(&before, &overlay);
+        let is_large =
+            |node: &Node<_>| matches!(node, Node::File(it) if it.content().pages.len() > 1);
+        assert!(seed % 3 == 2 || !overlay.names().values().any(is_large), "seed {seed}");
         assert!(tree(&disk) == before && disk.trace_hash() == trace, "seed {seed}");
     }
     assert!(done > 3000, "{done} operations were done");

@@ -40,6 +40,8 @@ pub struct RealDisk {
     watch: Option<Arc<dyn Watch>>,
     /// Replaces the file system in a simulation.
     memory: Option<MemDisk>,
+    /// The caller holds the directory's lock. See [`RealDisk::exclusive`].
+    is_exclusive: bool,
 }
 
 /// An observer of sync durations. It supplies the clock, because this crate has none.
@@ -63,7 +65,7 @@ impl RealDisk {
             return Err(with_context("open", &root, &why));
         }
         let dir_id = DirId::of(&root)?;
-        Ok(Self { root: Arc::new(root), dir_id, watch: None, memory: None })
+        Ok(Self { root: Arc::new(root), dir_id, watch: None, memory: None, is_exclusive: false })
     }
 
     /// Returns the same disk with an observer for the syncs of all files that are opened afterwards.
@@ -139,6 +141,32 @@ impl RealDisk {
             Err(TryLockError::WouldBlock) => Ok(true),
             Err(TryLockError::Error(e)) => Err(with_context("check the lock", &path, &e)),
         }
+    }
+
+    /// Like [`Disk::lock`], but creates nothing and works on a read-only disk. Returns the guard, and a disk on which
+    /// locking does nothing, so that several steps can run under one lock. Keep the guard while that disk is in use.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the lock is taken, or another I/O error.
+    #[doc(hidden)]
+    pub fn exclusive(&self, path: &str) -> io::Result<(Box<dyn Send + Sync>, Self)> {
+        let disk = Self { is_exclusive: true, ..self.clone() };
+        if self.is_exclusive || self.memory.is_some() {
+            return Ok((self.lock(path)?, disk));
+        }
+        let path = self.path(path)?;
+        let dir = lock_parent_dir(&path)?.map(Locked);
+        let file = match File::open(&path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((Box::new(dir), disk)),
+            file => file.map_err(|e| with_context("open", &path, &e))?,
+        };
+        let locked = match file.try_lock() {
+            // NFS grants a reader only a shared lock, which still excludes a node.
+            Err(TryLockError::Error(_)) => file.try_lock_shared(),
+            locked => locked,
+        };
+        locked.map_err(|e| with_context("lock", &path, &e.into()))?;
+        Ok((Box::new((Locked(file), dir)), disk))
     }
 
     /// True on a copy-on-write file system (btrfs, ZFS, bcachefs). There, overwriting allocated blocks
@@ -341,6 +369,9 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &str) -> io::Result<Box<dyn Send + Sync>> {
+        if self.is_exclusive {
+            return Ok(Box::new(()));
+        }
         if let Some(memory) = &self.memory {
             return memory.lock(path);
         }

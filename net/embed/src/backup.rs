@@ -22,7 +22,7 @@ pub struct LogPosition {
 }
 
 impl LogPosition {
-    const fn of(id: LogId) -> Self {
+    pub(crate) const fn of(id: LogId) -> Self {
         Self { term: id.term.0, index: id.index.0 }
     }
 }
@@ -119,7 +119,7 @@ impl Builder {
     /// Makes this stopped member the only voter, after a majority was permanently lost. Returns its last entry.
     ///
     /// Call it once, on the survivor with the greatest [last entry](Builder::last_entry), and never at every start. Then
-    /// start this member, and [join](Host::join) the others with empty directories. Members with old directories are rejected, but a
+    /// start this member, and [join](Host::join) the others after [`Builder::set_aside`]. Members with their old state are rejected, but a
     /// majority of them would continue the old cluster on their own, so keep them stopped.
     ///
     /// Every command in this member's log takes effect, committed or not. **Commands that it had not received are
@@ -150,6 +150,31 @@ impl Builder {
             restore::recover::<A>(&disk, &options, epoch, clock::wall_millis())
         };
         blocking(move || recover().map_err(|error| Error::of_host(&error))).await
+    }
+
+    /// Makes this stopped member empty, so that it can [join](Host::join), [replace](Host::replace) itself or
+    /// [restore](Builder::restore_from) a backup, also under another name. Never call it at every start.
+    ///
+    /// The Raft state of all its groups moves into `before-recovery-N` in the data directory, even if it is corrupt.
+    /// Nothing is removed, and other files stay in place. Returns that folder, or `None` if there was no state. If the
+    /// call is interrupted, repeat it.
+    ///
+    #[doc = example!(
+        "host.stop().await?;",
+        "let builder = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\"));",
+        "assert!(builder.set_aside().await?.is_some());",
+    )]
+    ///
+    /// # Errors
+    /// [`ErrorKind::Storage`] if the member is running, or the disk fails.
+    pub async fn set_aside(&self) -> Result<Option<PathBuf>, Error> {
+        let builder = self.inner.clone();
+        let moved = env::blocking(move || {
+            let (disk, _) = builder.directory()?;
+            Ok(restore::files::set_aside(&disk)?.map(|folder| disk.root().join(folder)))
+        });
+        let moved = moved.await.map_err(|why| Error::new(ErrorKind::Stopped, why))?;
+        moved.map_err(|error: HostError| Error::of_host(&error))
     }
 }
 

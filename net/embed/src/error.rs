@@ -149,7 +149,7 @@ impl Error {
         let text = error.to_string();
         let new = Self::new(kind, FrontEnd::Crate.translate(&text));
         match error {
-            // As a source, this error would repeat the executable's advice to clear the directory.
+            // As a source, this error would repeat the executable's advice.
             _ if advises_replacement(&text) => new.with_remedy(Some(Remedy::Replace)),
             HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
                 new.caused_by(io::Error::new(error.kind(), error.to_string()))

@@ -3,6 +3,9 @@
 use holdfast_consensus::fault::{NEVER_OLDER, REPLACEMENT};
 use holdfast_log::CORRUPTION_REMEDY;
 
+/// How a message asks for an empty member. Each front end adds its command or method.
+const SET_ASIDE: &str = "set its Raft state aside";
+
 /// The interface through which a member is operated.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub enum FrontEnd {
@@ -62,7 +65,26 @@ impl FrontEnd {
         if self == Self::Executable { hint } else { "" }
     }
 
-    /// Invariant: an embedder is never told to empty a directory, which may be the only correct copy.
+    /// The instruction that empties a stopped member, and keeps its files and its partition records.
+    #[must_use]
+    pub fn set_aside(self) -> String {
+        let how = match self {
+            Self::Executable => "`holdfast recover DIR --set-aside`",
+            Self::Crate => "`Builder::set_aside`",
+            Self::Host => "rename its directory",
+        };
+        format!("{SET_ASIDE} ({how})")
+    }
+
+    /// Words a node's message for a program that embeds the node. Its other commands apply there too.
+    #[must_use]
+    pub fn for_broker(text: &str) -> String {
+        Self::Executable
+            .translate(text)
+            .replace(&Self::Executable.set_aside(), &Self::Crate.set_aside())
+    }
+
+    /// Invariant: nobody is told to empty a directory, which may be the only correct copy.
     pub(crate) fn advise(self, advice: Advice) -> String {
         let (join, replace) = (self.command(Change::Join, ""), self.command(Change::Replace, ""));
         let caller = if self == Self::Host { "the leader" } else { "another member" };
@@ -75,12 +97,11 @@ impl FrontEnd {
                 "this member is empty and is waiting for the leader to add it ({join}, or {replace} if it has lost its \
                  directory); to create a new cluster, start every initial member with `bootstrap(true)`"
             ),
-            (Advice::ReplaceThisMember, Self::Executable) => format!(
-                "move everything but the folder `data` out of this directory, start the node, and run {replace} with \
-                 its name"
-            ),
+            (Advice::ReplaceThisMember, Self::Executable) => {
+                format!("{}, start the node, and run {replace} with its name", self.set_aside())
+            }
             (Advice::ReplaceThisMember, _) => format!(
-                "keep this directory, start the member on another, empty one, and call {replace} on {caller}"
+                "keep this directory, {}, start the member, and call {replace} on {caller}", self.set_aside()
             ),
             (Advice::ResolveDispute, Self::Executable) => "Log compaction and partition removal are paused until a \
                 majority agrees: start the members that are down, or replace the one whose data is wrong".into(),
@@ -102,8 +123,12 @@ impl FrontEnd {
     /// remedy, and is worded for the executable.
     #[must_use]
     pub fn translate(self, text: &str) -> String {
+        let complete = |text: &str| {
+            let plain = text.replace(&Self::Executable.set_aside(), SET_ASIDE);
+            plain.replace(&self.set_aside(), SET_ASIDE).replace(SET_ASIDE, &self.set_aside())
+        };
         if self == Self::Executable {
-            return text.to_owned();
+            return complete(text);
         }
         let replacement = format!(
             "If that is not possible, and a majority of the other members is running, replace this member: {}",
@@ -126,7 +151,7 @@ impl FrontEnd {
                 };
             }
         }
-        text
+        complete(&text)
     }
 }
 
@@ -180,7 +205,8 @@ mod tests {
     #[test]
     fn an_embedder_keeps_the_directory_of_a_replaced_member() {
         for released in [REPLACEMENT, CORRUPTION_REMEDY] {
-            assert_eq!(FrontEnd::Executable.translate(released), released);
+            let once = FrontEnd::Executable.translate(released);
+            assert!(once.contains("--set-aside") && FrontEnd::Executable.translate(&once) == once);
             for text in [FrontEnd::Crate, FrontEnd::Host].map(|it| it.translate(released)) {
                 assert!(text.contains("keep this directory") && !text.contains("move "), "{text}");
             }

@@ -3,16 +3,18 @@
 use super::image::Progress;
 use super::{Failure, print_line};
 use clap::Args;
-use holdfast_log::RealDisk;
-use holdfast_node::restore::owned;
+use holdfast_node::restore;
 use holdfast_node::restore::recover::{self, Consent, RecoveryRecord, Stage};
 use holdfast_node::stderr::say;
-use std::fs;
 use std::path::{Path, PathBuf};
+
+/// The steps after a recovery or an import.
+pub(super) const ADD_THE_OTHERS: &str = "On each other node that still has its directory, run `holdfast recover DIR \
+    --set-aside`, which keeps its partition records. Then start all nodes, and add the others with `holdfast cluster join`";
 
 #[derive(Args)]
 pub(super) struct RecoverArgs {
-    /// Data directory of the member with the newest state. Its node must be stopped
+    /// Data directory of the member. Its node must be stopped
     dir: PathBuf,
     /// Confirm that a majority is permanently lost, and that no other member will run on its old directory again
     #[arg(long)]
@@ -20,6 +22,9 @@ pub(super) struct RecoverArgs {
     /// Recover even if the member is fenced, has corrupt entries or has lost its streams
     #[arg(long)]
     accept_loss: bool,
+    /// Do not recover: move the member's Raft state into a folder, so that it starts empty. Keeps its partition records
+    #[arg(long, conflicts_with_all = ["others_are_lost", "accept_loss"])]
+    set_aside: bool,
     /// Print only JSON on standard output
     #[arg(long)]
     pub(super) json: bool,
@@ -27,12 +32,8 @@ pub(super) struct RecoverArgs {
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let dir = &args.dir;
-    let unusable = |e| Failure::from(recover::undone(dir, &e));
-    let disk = RealDisk::open(dir).map_err(unusable)?;
-    owned(dir)?;
-    if disk.is_locked("lock").map_err(unusable)? {
-        let why = "a process is running on this directory: stop it first";
-        return Err(Failure::check(format!("{}: {why}", dir.display())));
+    if args.set_aside {
+        return set_aside(args);
     }
     let consent = Consent { others_are_lost: args.others_are_lost, accept_loss: args.accept_loss };
     let (mut written, mut restored) = (Progress::new("written"), Progress::new("restored"));
@@ -40,16 +41,27 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         Stage::Writing => written.add(bytes),
         Stage::Restoring => restored.add(bytes),
     })?;
+    // The recovery is complete, so a failure here must not invite a second one.
+    match recover::other_groups(dir, account.streams.as_ref()) {
+        Ok(warning) => warning.into_iter().for_each(say),
+        Err(_) => say(
+            "the folder `groups` cannot be listed; only the metadata and the streams were recovered",
+        ),
+    }
     tell(args, &account, &dir.join(kept));
     Ok(())
 }
 
-/// The groups in this directory that were not recovered: abandoned streams, or those of a program that embeds the node.
-fn other_groups(dir: &Path, account: &RecoveryRecord) -> Vec<String> {
-    let streams = account.streams.as_ref().map(|streams| streams.group.to_string());
-    let entries = fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    names.filter(|name| Some(name) != streams.as_ref()).collect()
+fn set_aside(args: &RecoverArgs) -> Result<(), Failure> {
+    let kept = restore::set_aside(&args.dir)?.map(|it| args.dir.join(it).display().to_string());
+    let next = "Partition records stay in place. Start the node, then run `holdfast cluster replace NAME` if the \
+        cluster still lists it, or else `holdfast cluster join NAME`. To restore a backup here instead, run `holdfast import`";
+    print_line(&match kept {
+        _ if args.json => serde_json::json!({ "done": true, "kept": kept }).to_string(),
+        Some(kept) => format!("The Raft state is now in {kept}. {next}"),
+        None => format!("{} has no Raft state to set aside. {next}", args.dir.display()),
+    });
+    Ok(())
 }
 
 fn tell(args: &RecoverArgs, account: &RecoveryRecord, kept: &Path) {
@@ -58,9 +70,6 @@ fn tell(args: &RecoverArgs, account: &RecoveryRecord, kept: &Path) {
     }
     if let Some(loss) = account.streams.as_ref().and_then(|streams| streams.loss.as_ref()) {
         say(loss);
-    }
-    for group in other_groups(&args.dir, account) {
-        say(format_args!("groups/{group} was not recovered: it still has its old members"));
     }
     let streams = match account.streams.as_ref().map(|streams| streams.through) {
         Some(Some((_, index))) => format!(" and the streams through i{index}"),
@@ -71,8 +80,8 @@ fn tell(args: &RecoverArgs, account: &RecoveryRecord, kept: &Path) {
     print_line(&match args.json {
         true => serde_json::json!({ "done": true, "kept": kept, "account": account }).to_string(),
         false => format!(
-            "{} is now the only member of cluster {}, with the state through i{}{streams}. Start it, then start the \
-             other nodes with empty data directories and add them with `holdfast cluster join`. The old files are in {kept}",
+            "{} is now the only member of cluster {}, with the state through i{}{streams}. {ADD_THE_OTHERS}. \
+             The old files are in {kept}",
             account.name, account.cluster, account.through.1
         ),
     });

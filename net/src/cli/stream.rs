@@ -242,7 +242,7 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
             let query = format!("?group={group}");
             let answer = send(&client, Method::DELETE, &query, &Value::Null).await?;
             let new = answer.json()["group"].clone();
-            let stays = format!("the folders groups/{group} stay until you remove them");
+            let stays = format!("the folders groups/{group} are kept");
             (client, answer, format!("streams start empty in group {new}; {stays}"))
         }
     };

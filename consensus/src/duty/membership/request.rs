@@ -53,7 +53,8 @@ pub enum Unfulfilled {
     },
     /// No empty node with the name is connected.
     #[error(
-        "no empty node named {name} is connected: start it with a new, empty data_dir and with a member in its initial_members"
+        "no empty node named {name} is connected: start it with a member in its initial_members; if it is a former \
+         member, first set its Raft state aside"
     )]
     NobodyWaits {
         /// The name.

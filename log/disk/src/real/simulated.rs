@@ -15,7 +15,7 @@ impl RealDisk {
     #[doc(hidden)]
     pub fn simulated(root: impl Into<PathBuf>, memory: MemDisk) -> Self {
         let (root, dir_id) = (Arc::new(root.into()), DirId::default());
-        Self { root, dir_id, watch: None, memory: Some(memory) }
+        Self { root, dir_id, watch: None, memory: Some(memory), is_exclusive: false }
     }
 
     /// The inode number of a regular file. It is reused after the file is removed.

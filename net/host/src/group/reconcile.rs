@@ -74,7 +74,7 @@ impl MemberReconciler<'_> {
         let Current { known, nodes } = read_current(host, group, until).await?;
         if is_foreign(&known.record) {
             return Some(Input::Fail(format!(
-                "the directory `{}` is from before the cluster was recovered; move it away, and this node joins the \
+                "the directory `{}` is from before the cluster was recovered; move it away and keep it, and this node joins the \
                  group again",
                 group_dir(group)
             )));

@@ -33,7 +33,7 @@ pub(super) fn describe_clone_rejection(refusal: &HelloRefusal) -> Option<String>
     (what == CLONE_REASON).then(|| {
         format!(
             "{name} runs already, and a second process with a copy of its data directory is kept out: stop the \
-             second one and remove its directory"
+             second one, and keep its directory, which may have the newer data"
         )
     })
 }

@@ -117,8 +117,8 @@ impl PeerFault {
             }
             Self::Refused(HelloRefusal::Epoch { .. })
             | Self::RefusedByPeer(HelloRefusal::Epoch { .. }) => {
-                "; restart the node that was left out of the recovery with another, empty data_dir, \
-                 and join it again; keep its old directory"
+                "; stop the node that was left out of the recovery, set its Raft state aside, start it \
+                 and join it again"
             }
             _ => "",
         }

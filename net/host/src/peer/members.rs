@@ -121,10 +121,11 @@ impl Shared {
             let members = peer.membership.names.values().map(String::as_str);
             let why = format!(
                 "this node was removed from the cluster with entry {settled}, according to \
-                 {}, whose members are {}. Its data is kept. To use the machine again, start \
-                 it with another, empty data_dir and {}",
+                 {}, whose members are {}. Its data is kept. To use the machine again, {}, \
+                 start it and {}",
                 peer.name,
                 members.collect::<Vec<_>>().join(", "),
+                self.front_end().set_aside(),
                 self.front_end().invoke(Change::Join, &me.name)
             );
             (settled, why)

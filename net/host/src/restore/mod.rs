@@ -7,6 +7,7 @@
 mod export;
 pub mod files;
 mod recover;
+pub mod sequence;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +17,6 @@ pub use recover::{last_entry, recover};
 use crate::clock;
 use crate::config::wrong;
 use crate::error::HostError;
-use crate::peer::Peers;
 use files::{RECOVERY, exists, lock, seed};
 use holdfast_consensus::{ClusterId, Membership, Recovered};
 use holdfast_durable::internal::Backup;
@@ -74,18 +74,6 @@ impl HostDirectory {
         reject_recovery()?;
         Ok(Self { home, backup: None, disk: disk.clone() })
     }
-}
-
-/// Fails if this is the first start after a recovery, and a listed peer was recovered too.
-pub(crate) async fn reject_rival(disk: &RealDisk, peers: &Peers) -> Result<(), HostError> {
-    let Some(peer) = files::find_rival(disk, peers).await.map_err(files::failed(disk))? else {
-        return Ok(());
-    };
-    let why = format!(
-        "was recovered, but {peer} in initial_members runs a different cluster, and both would accept writes; \
-         recover only one member, start the others with empty directories and add them"
-    );
-    Err(files::rejected(disk, why))
 }
 
 /// Removes the marker of a restore, and the member too unless it is complete.

@@ -1,14 +1,10 @@
-//! Continues an application with one member after a majority was permanently lost.
-//!
-//! 1. The member's last state is written to a backup in its data directory.
-//! 2. A record of the recovery is written. While it exists the member does not start, and a new attempt resumes here.
-//! 3. The files of the old member move into a folder of their own. Nothing is removed.
-//! 4. The backup is restored under a new member id and recovery epoch.
-//! 5. The record is renamed. The first start uses it to tell old members from other recovered ones.
+//! The steps of a [recovery](super::sequence) for an application.
 
-use super::files::{RECORD_MAX, RECOVERY, RESTORED, Source};
-use super::files::{exists, failed, lock, rejected, seed, set_aside};
+use super::files::{IMAGE, RECORD_MAX, RECOVERY};
+use super::files::{exists, failed, lock, preview, rejected, seed};
+use super::sequence::{self, Recovery};
 use crate::error::HostError;
+use crate::rivals::{RESTORED, Source};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
 use holdfast_durable::Durable;
@@ -18,8 +14,8 @@ use holdfast_log::restore::{install_snapshot, replay};
 use holdfast_log::{DataDir, Disk, HomeOptions, Overlay, RealDisk, inspect, whole};
 use std::error::Error;
 use std::io;
+use std::marker::PhantomData;
 
-const IMAGE: &str = "recovery.image";
 const USE_ANOTHER: &str = "recover another member, or restore a backup";
 
 /// The state after every entry of a log. Any of them may have been acknowledged, and no quorum is left to ask.
@@ -33,7 +29,7 @@ fn last_state<A: Application>(
     if inspect::identity(disk)?.is_none() {
         return Err(rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")));
     }
-    let overlay = Overlay::over(disk.clone()).map_err(failed(disk))?;
+    let overlay = preview(disk).map_err(failed(disk))?;
     let (_, identity, log) = DataDir::open(overlay.clone(), options)?.into_parts();
     let apply_log = || -> Result<_, Box<dyn Error>> {
         let recovered = log.recovered();
@@ -80,7 +76,7 @@ pub fn last_entry<A: Application>(
 ) -> Result<LogId, HostError> {
     let _lock = lock(disk)?;
     match exists(disk, RECOVERY).map_err(failed(disk))? {
-        true => Ok(saved_state::<A>(disk)?.0.last),
+        true => Ok(saved_state::<A>(disk)?.last),
         false => Ok(last_state::<A>(disk, options)?.0.applied().last),
     }
 }
@@ -92,49 +88,62 @@ pub fn recover<A: Application>(
     epoch: u64,
     now_ms: u64,
 ) -> Result<LogId, HostError> {
-    let (locked, failed) = (lock(disk)?, failed(disk));
-    if !exists(disk, RECOVERY).map_err(&failed)? {
-        let (state, source) = last_state::<A>(disk, options)?;
-        save_state(disk, &state, &source).map_err(&failed)?;
+    sequence::run(
+        disk,
+        Steps::<A> { options, epoch, now_ms, last: LogId::default(), app: PhantomData },
+    )
+}
+
+struct Steps<'a, A> {
+    options: &'a HomeOptions,
+    epoch: u64,
+    now_ms: u64,
+    /// The last entry of the restored image.
+    last: LogId,
+    app: PhantomData<A>,
+}
+
+impl<A: Application> Recovery for Steps<'_, A> {
+    type Record = Source;
+    type Image = Backup;
+    type Outcome = LogId;
+    type Error = HostError;
+
+    fn save(&mut self, disk: &RealDisk) -> Result<Source, HostError> {
+        let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
+        let write = || disk.replace_private(IMAGE, &state.view().image()?);
+        write().map_err(&failed)?;
+        // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
+        let earlier = whole::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
+        Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
     }
-    let (backup, source) = saved_state::<A>(disk)?;
-    set_aside(disk, None).map_err(&failed)?;
-    drop(locked);
-    let mut home = DataDir::open(disk.clone(), options)?;
-    if home.is_formed() {
-        return Err(rejected(disk, "was recovered by another process meanwhile; start the member"));
+
+    fn open(disk: &RealDisk, _: &Source) -> Result<Option<Backup>, HostError> {
+        saved_state::<A>(disk).map(Some)
     }
-    let last = backup.last;
-    let alone = Membership::of_voters([(home.identity().member, options.name.clone())]);
-    seed(&mut home, backup, (source.cluster, epoch), alone, now_ms)?;
-    let finish = || {
+
+    fn restore(
+        &mut self,
+        disk: &RealDisk,
+        source: &Source,
+        image: Backup,
+    ) -> Result<(), HostError> {
+        let mut home = DataDir::open(disk.clone(), self.options)?;
+        let alone = Membership::of_voters([(home.identity().member, self.options.name.clone())]);
+        self.last = image.last;
+        seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)
+    }
+
+    /// The first start uses the record to tell old members from other recovered ones.
+    fn finish(self, disk: &RealDisk, _: Source) -> io::Result<LogId> {
         disk.rename(RECOVERY, RESTORED)?;
         disk.sync_dir("")?;
-        disk.unlink(IMAGE)
-    };
-    finish().map(|()| last).map_err(failed)
+        disk.unlink(IMAGE).map(|()| self.last)
+    }
 }
 
-fn save_state<A: Application>(
-    disk: &RealDisk,
-    state: &LastState<A>,
-    source: &Source,
-) -> io::Result<()> {
-    disk.replace_private(IMAGE, &state.view().image()?)?;
-    // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
-    let earlier = whole::read(disk, RESTORED, RECORD_MAX)?;
-    let earlier = earlier.and_then(|text| serde_json::from_slice(&text).ok());
-    disk.replace_private(RECOVERY, &serde_json::to_vec(earlier.as_ref().unwrap_or(source))?)
-}
-
-fn saved_state<A: Application>(disk: &RealDisk) -> Result<(Backup, Source), HostError> {
-    let read = |name| {
-        whole::read(disk, name, u64::MAX).map(Option::unwrap_or_default).map_err(failed(disk))
-    };
-    let unusable =
-        |name, why| rejected(disk, format!("has an unfinished recovery, but {name} {why}"));
-    let source = serde_json::from_slice(&read(RECOVERY)?).map_err(|error| {
-        unusable(RECOVERY, format!("is corrupt ({error}); use {IMAGE} as a backup"))
-    })?;
-    Ok((Backup::load::<A>(&read(IMAGE)?).map_err(|why| unusable(IMAGE, why))?, source))
+fn saved_state<A: Application>(disk: &RealDisk) -> Result<Backup, HostError> {
+    let image = whole::read(disk, IMAGE, u64::MAX).map_err(failed(disk))?;
+    Backup::load::<A>(&image.unwrap_or_default())
+        .map_err(|why| rejected(disk, format!("has an unfinished recovery, but {IMAGE} {why}")))
 }

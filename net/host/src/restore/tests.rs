@@ -165,7 +165,8 @@ fn interrupted_recovery_loses_nothing_and_can_be_repeated() {
             }
             recover::<List>(&real(disk), &options(8), 80, 0).unwrap();
         }
-        let source: files::Source = serde_json::from_slice(&disk.files()[files::RESTORED]).unwrap();
+        let source: crate::rivals::Source =
+            serde_json::from_slice(&disk.files()[crate::rivals::RESTORED]).unwrap();
         let (epoch, membership) = assert_restored(disk);
         assert_eq!((source.epoch, epoch), (1, if is_done { 70 } else { 80 }));
         assert_eq!(membership.names.len(), 1);
@@ -203,4 +204,25 @@ fn additional_groups_are_rejected() {
         assert!(error.contains("additional Raft groups"), "{error}");
     }
     assert!(disk.files() == before);
+}
+
+#[test]
+fn interrupted_set_aside_keeps_every_file_in_one_folder() {
+    let mut before = survivor(None).0.files();
+    before.extend(["groups/4/identity", "held", "data/records"].map(|it| (it.to_owned(), vec![1])));
+    let work = |disk: &RealDisk| files::set_aside(disk).is_ok();
+    crash_everywhere(&MemDisk::from_files(before.clone()), work, |disk, is_done| {
+        let repeated = files::set_aside(&real(disk)).unwrap();
+        assert!(!is_done || repeated.is_none());
+        let (after, names) = (disk.files(), disk.list("").unwrap());
+        let folder = names.iter().rfind(|name| name.starts_with("before-")).unwrap();
+        for (path, bytes) in &before {
+            let stays = path == "lock" || path == "data/records";
+            assert!(
+                after[&if stays { path.clone() } else { format!("{folder}/{path}") }] == *bytes
+            );
+        }
+        let renamed = HomeOptions { name: "n9".into(), ..options(9) };
+        assert!(!HostDirectory::open(&real(disk), &renamed).unwrap().is_formed());
+    });
 }

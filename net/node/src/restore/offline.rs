@@ -1,20 +1,27 @@
-//! Reads the state of every group from the data directory of a stopped node.
+//! Reads the state of every group from the data directory of a stopped node, without changing it.
 
-use super::{RestoreError, home, owned};
+use super::{RestoreError, home, open_owned, unusable};
 use crate::group::{record_key, was_bootstrapped};
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_env as env;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::backup::{BackupError, LastState, last_state_of};
+use holdfast_host::restore::files::preview;
 use holdfast_log::home::group_dir;
-use holdfast_log::{Disk, HomeError, IdentityState, Mode, RealDisk, inspect};
+use holdfast_log::{Disk, HomeError, IdentityState, Mode, Overlay, RealDisk, inspect};
 use std::path::Path;
 
-pub type State = LastState<RealDisk>;
+pub type State = LastState<Overlay<RealDisk>>;
 
 /// The last state of one group. With `accept_loss` the member may be fenced or corrupt.
-pub fn state(data_dir: &Path, group: u64, accept_loss: bool) -> Result<State, RestoreError> {
-    open(data_dir, group, accept_loss)?.map_err(RestoreError::from)
+/// `is_running` takes no lock, so the caller must verify the image.
+pub fn state(
+    data_dir: &Path,
+    group: u64,
+    accept_loss: bool,
+    is_running: bool,
+) -> Result<State, RestoreError> {
+    open(data_dir, group, accept_loss, is_running)?.map_err(RestoreError::from)
 }
 
 /// The outer error is a directory without a member. The inner one is a member whose state cannot be read.
@@ -22,20 +29,29 @@ fn open(
     data_dir: &Path,
     group: u64,
     accept_loss: bool,
+    is_running: bool,
 ) -> Result<Result<State, BackupError>, RestoreError> {
     let dir = if group == 0 { data_dir.to_owned() } else { data_dir.join(group_dir(group)) };
-    owned(&dir)?;
-    let unread = |e: &dyn std::fmt::Display| {
-        RestoreError::Environment(format!("data directory {}: {e}", dir.display()))
-    };
-    let disk = env::open_disk(&dir).map_err(|e| unread(&e))?;
-    let identity = match inspect::identity(&disk) {
+    read(&open_owned(&dir)?, group, accept_loss, is_running)
+}
+
+/// Like [`open`], for the directory of that group. It may be locked already.
+pub(super) fn read(
+    disk: &RealDisk,
+    group: u64,
+    accept_loss: bool,
+    is_running: bool,
+) -> Result<Result<State, BackupError>, RestoreError> {
+    let dir = disk.root();
+    let unread = |e: &dyn std::fmt::Display| unusable(dir, e);
+    let failed = |e: &dyn std::fmt::Display| HomeError::Disk(unread(e).to_string());
+    let identity = match inspect::identity(disk) {
         Ok(identity) => identity,
         // The file can be opened, so its content is corrupt.
         Err(e @ LogFault::Refused(_)) if disk.open("identity", Mode::Read).is_ok() => {
             return Err(unread(&e));
         }
-        Err(e) => return Ok(Err(BackupError::Home(HomeError::Disk(unread(&e).to_string())))),
+        Err(e) => return Ok(Err(failed(&e).into())),
     };
     // Opening an empty directory would give it an identity.
     let identity = identity.filter(|identity| identity.state == IdentityState::Formed);
@@ -45,13 +61,23 @@ fn open(
             dir.display()
         ))
     })?;
-    Ok(last_state_of(
-        disk,
-        group,
-        &home(identity.name).map_err(|e| unread(&e))?,
-        StoreOptions::new,
-        accept_loss,
-    ))
+    let last_state = || {
+        let locked =
+            (!is_running).then(|| disk.exclusive("lock")).transpose().map_err(|e| {
+                match e.kind() {
+                    std::io::ErrorKind::WouldBlock => HomeError::Locked { path: "lock".into() },
+                    _ => failed(&e),
+                }
+            })?;
+        let (disk, options) =
+            (preview(disk).map_err(|e| failed(&e))?, home(identity.name).map_err(|e| failed(&e))?);
+        let settings =
+            |cluster, epoch| StoreOptions { reserve: false, ..StoreOptions::new(cluster, epoch) };
+        let mut state = last_state_of(disk, group, &options, settings, accept_loss)?;
+        state.lock = Box::new(locked);
+        Ok(state)
+    };
+    Ok(last_state())
 }
 
 /// True if the disk failed or is full, so that the stored state may be intact.
@@ -60,7 +86,7 @@ const fn is_disk_error(error: &BackupError) -> bool {
         error,
         BackupError::Store(StoreFault::Full { .. } | StoreFault::Poisoned { .. })
             | BackupError::Log(_)
-            | BackupError::Home(HomeError::Disk(_) | HomeError::Log(_))
+            | BackupError::Home(HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. })
     )
 }
 
@@ -79,6 +105,7 @@ pub fn streams(
     data_dir: &Path,
     metadata: &mut State,
     accept_loss: bool,
+    is_running: bool,
 ) -> Result<Option<Streams>, RestoreError> {
     let Some(group) = metadata.image.stream_group().map_err(BackupError::from)? else {
         return Ok(None);
@@ -90,7 +117,7 @@ pub fn streams(
     if !is_formed && !was_bootstrapped(record.as_deref(), cluster) {
         return Ok(None);
     }
-    let opened = open(data_dir, group, accept_loss);
+    let opened = open(data_dir, group, accept_loss, is_running);
     // Accepting a loss must not discard streams that the next attempt could read.
     if accept_loss
         && let Ok(Err(error)) = &opened
@@ -98,7 +125,7 @@ pub fn streams(
     {
         return Err(RestoreError::Environment(format!(
             "the streams (group {group}) cannot be read: {error}. Free space or repair the disk, and try again. To \
-             continue without the streams, move {} out of the data directory",
+             continue without the streams, move {} out of the data directory and keep it",
             data_dir.join(group_dir(group)).display()
         )));
     }

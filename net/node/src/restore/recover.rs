@@ -1,31 +1,21 @@
-//! Continues with one member after a majority was permanently lost.
-//!
-//! 1. The member's last state, with its streams, is written to an image in its data directory.
-//! 2. A record of the recovery is written. While it exists no node starts on the directory, and the next attempt resumes
-//!    where it was interrupted.
-//! 3. The files of the old member move into a folder of their own. Nothing is removed.
-//! 4. The image is restored under a new identity.
-//! 5. The image and the record move into that folder too.
+//! The steps of a [recovery](sequence) for the metadata and the streams.
 
 use super::offline::{self, State};
-use super::{History, RestoreError, random, restore};
+use super::{History, RestoreError, of_image, open_owned, random, restore_on};
+use bytes::Bytes;
 use holdfast_consensus::LogId;
 use holdfast_consensus::traits::SnapshotSource;
-use holdfast_env as env;
-use holdfast_fsm::Image;
 use holdfast_fsm::backup::{BackupError, RECOVERY, Verifier};
 use holdfast_host::clock;
-use holdfast_host::restore::files::{add_to_old_files, set_aside};
+use holdfast_host::restore::files::{IMAGE, add_to_old_files};
+use holdfast_host::restore::sequence::{self, Recovery};
 use holdfast_log::home::group_dir;
-use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect, whole};
+use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-const IMAGE: &str = "recovery.image";
 const PARTIAL_IMAGE: &str = "recovery.image.new";
-/// The size limit for reading the record.
-const RECORD_MAX: u64 = 1 << 20;
 
 /// What the operator has confirmed.
 #[derive(Copy, Clone, Debug)]
@@ -87,31 +77,68 @@ pub fn recover(
     consent: Consent,
     progress: Progress<'_>,
 ) -> Result<(RecoveryRecord, String), RestoreError> {
-    let failed = |e: io::Error| undone(dir, &e);
-    let disk = env::open_disk(dir).map_err(failed)?;
-    let record = match whole::read(&disk, RECOVERY, RECORD_MAX).map_err(failed)? {
-        Some(text) => serde_json::from_slice(&text).map_err(|e| undone(dir, &e))?,
-        None => save_state(&disk, consent, progress)?,
-    };
-    let identity = inspect::identity(&disk).map_err(|e| undone(dir, &e))?;
-    let is_new = identity.is_some_and(|identity| {
-        identity.state == IdentityState::Formed && identity.epoch == record.epoch
-    });
-    if !is_new {
-        let file = disk.open(IMAGE, Mode::Read).map_err(failed)?;
-        let mut image =
-            BufReader::with_capacity(64 << 10, ImageReader { file, offset: 0, progress });
-        let streams = record.streams.as_ref().map(|streams| group_dir(streams.group));
-        set_aside(&disk, streams.as_deref()).map_err(failed)?;
-        let new = History { cluster: None, epoch: record.epoch };
-        restore(&mut image, dir, &record.name, new).map_err(|error| match error {
-            BackupError::Image(_) | BackupError::Read(_) => {
-                RestoreError::from(error).map(|why| format!("{}: {why}", dir.join(IMAGE).display()))
-            }
-            other => other.into(),
-        })?;
+    sequence::run(&open_owned(dir)?, Steps { consent, progress })
+}
+
+struct Steps<'a> {
+    consent: Consent,
+    progress: Progress<'a>,
+}
+
+impl Recovery for Steps<'_> {
+    type Record = RecoveryRecord;
+    type Image = RealFile;
+    type Outcome = (RecoveryRecord, String);
+    type Error = RestoreError;
+
+    fn save(&mut self, disk: &RealDisk) -> Result<RecoveryRecord, RestoreError> {
+        save_state(disk, self.consent, self.progress)
     }
-    Ok((record, add_to_old_files(&disk, &[IMAGE, RECOVERY]).map_err(failed)?))
+
+    fn open(disk: &RealDisk, record: &RecoveryRecord) -> Result<Option<RealFile>, RestoreError> {
+        let identity = inspect::identity(disk).map_err(|e| undone(disk.root(), &e))?;
+        if identity.is_some_and(|it| it.state == IdentityState::Formed && it.epoch == record.epoch)
+        {
+            return Ok(None);
+        }
+        disk.open(IMAGE, Mode::Read).map(Some).map_err(|e| undone(disk.root(), &e))
+    }
+
+    fn group(record: &RecoveryRecord) -> Option<String> {
+        record.streams.as_ref().map(|streams| group_dir(streams.group))
+    }
+
+    fn restore(
+        &mut self,
+        disk: &RealDisk,
+        record: &RecoveryRecord,
+        file: RealFile,
+    ) -> Result<(), RestoreError> {
+        let image = ImageReader { file, offset: 0, progress: self.progress };
+        let new = History { cluster: None, epoch: record.epoch };
+        let restored =
+            restore_on(&mut BufReader::with_capacity(64 << 10, image), disk, &record.name, new);
+        restored.map(drop).map_err(|error| of_image(disk.root().join(IMAGE).display(), error))
+    }
+
+    fn finish(self, disk: &RealDisk, record: RecoveryRecord) -> io::Result<Self::Outcome> {
+        Ok((record, add_to_old_files(disk, &[IMAGE, RECOVERY])?))
+    }
+}
+
+/// A warning if `dir` has groups that a recovery does not cover: abandoned streams, or those of an embedding program.
+pub fn other_groups(
+    dir: &Path,
+    streams: Option<&StreamsRecord>,
+) -> Result<Option<String>, RestoreError> {
+    let mut names = match open_owned(dir)?.list("groups") {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        names => names.map_err(|e| undone(dir, &e))?,
+    };
+    names.retain(|name| streams.is_none_or(|streams| *name != streams.group.to_string()));
+    let warning = "each keeps its files and its old members, and needs a majority of them";
+    Ok((!names.is_empty())
+        .then(|| format!("groups/{} cannot be recovered: {warning}", names.join(", groups/"))))
 }
 
 /// The error for a step that failed and can be repeated.
@@ -162,15 +189,15 @@ fn confirm(
     }
 }
 
-/// Writes the image of the old member's last state, and the record of the recovery.
+/// Writes the image of the old member's last state, and returns the record of the recovery.
 fn save_state(
     disk: &RealDisk,
     consent: Consent,
     progress: Progress<'_>,
 ) -> Result<RecoveryRecord, RestoreError> {
     let dir = disk.root();
-    let mut state = offline::state(dir, 0, consent.accept_loss)?;
-    let streams = offline::streams(dir, &mut state, consent.accept_loss)?;
+    let mut state = offline::read(disk, 0, consent.accept_loss, false)??;
+    let streams = offline::streams(dir, &mut state, consent.accept_loss, false)?;
     let streams_record = streams.as_ref().map(|offline::Streams { group, state }| StreamsRecord {
         group: *group,
         through: state.as_ref().ok().map(|state| (state.last.term.0, state.last.index.0)),
@@ -179,7 +206,9 @@ fn save_state(
             Err(failure) => Some(failure.to_string()),
         },
     });
-    confirm(consent, &state, streams_record.as_ref())?;
+    let others = other_groups(dir, streams_record.as_ref())?.map(|it| format!(". {it}"));
+    confirm(consent, &state, streams_record.as_ref())
+        .map_err(|error| error.map(|why| why + &others.unwrap_or_default()))?;
     let record = RecoveryRecord {
         at_ms: clock::wall_millis(),
         name: state.identity.name.clone(),
@@ -195,39 +224,40 @@ fn save_state(
     };
     let mut streams = streams.and_then(|streams| streams.state.ok());
     let states = streams.iter_mut().chain([&mut state]);
-    write_image(disk, states.map(|state| &mut state.image), progress)?;
-    let text = serde_json::to_vec_pretty(&record).map_err(|e| undone(dir, &e))?;
-    disk.replace_private(RECOVERY, &text).map_err(|e| undone(dir, &e))?;
+    let parts =
+        states.flat_map(|state| std::iter::from_fn(|| state.image.next_chunk().transpose()));
+    let parts = parts.map(|it| {
+        Ok(it.inspect(|it| progress(Stage::Writing, it.len())).map_err(BackupError::from)?)
+    });
+    write_image(disk, [PARTIAL_IMAGE, IMAGE], parts, |e| undone(dir, &e))?;
     Ok(record)
 }
 
 /// Writes and verifies the image. It gets its name only once it is complete and synced.
-fn write_image<'a>(
+pub fn write_image(
     disk: &RealDisk,
-    states: impl Iterator<Item = &'a mut Image>,
-    progress: Progress<'_>,
+    [partial, name]: [&str; 2],
+    parts: impl Iterator<Item = Result<Bytes, RestoreError>>,
+    failed: impl Fn(io::Error) -> RestoreError + Copy,
 ) -> Result<(), RestoreError> {
-    let failed = |e: io::Error| undone(disk.root(), &e);
     let write = || {
-        let file = disk.create_private(PARTIAL_IMAGE).map_err(failed)?;
+        let file = disk.create_private(partial).map_err(failed)?;
         let (mut verifier, mut offset) = (Verifier::default(), 0);
-        for state in states {
-            while let Some(part) = state.next_chunk().map_err(BackupError::from)? {
-                verifier.take(&part)?;
-                file.write_at(offset, &part).map_err(failed)?;
-                offset += part.len() as u64;
-                progress(Stage::Writing, part.len());
-            }
+        for part in parts {
+            let part = part?;
+            verifier.take(&part)?;
+            file.write_at(offset, &part).map_err(failed)?;
+            offset += part.len() as u64;
         }
         verifier.finish()?;
         file.sync()
-            .and_then(|()| disk.rename(PARTIAL_IMAGE, IMAGE))
+            .and_then(|()| disk.rename(partial, name))
             .and_then(|()| disk.sync_dir(""))
             .map_err(failed)
     };
     write().inspect_err(|_| {
         // The next attempt replaces the file, but a full disk needs its space now.
-        if let Err(e) = disk.unlink(PARTIAL_IMAGE) {
+        if let Err(e) = disk.unlink(partial) {
             tracing::debug!("the partial image was not removed: {e}");
         }
     })

@@ -1,0 +1,69 @@
+//! Continues with one member after a majority was permanently lost. The directory is locked throughout.
+//!
+//! 1. The member's last state is read through a [preview](super::files::preview), and written to an image.
+//! 2. A record of the recovery is written. While it exists the member does not start, and a new attempt resumes here.
+//! 3. The files of the old member move into a folder of their own, unchanged.
+//! 4. The image is restored under a new member id and recovery epoch.
+//! 5. The record is moved away.
+
+use super::files::{IMAGE, RECORD_MAX, RECOVERY, failed, lock, move_old_files};
+use crate::error::HostError;
+use holdfast_log::{HomeError, RealDisk, whole};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The steps that depend on the state machine and on the format of its record.
+pub trait Recovery {
+    /// The content of `recovery.json`.
+    type Record: Serialize + DeserializeOwned;
+    /// The opened image.
+    type Image;
+    /// The result of the recovery.
+    type Outcome;
+    /// Why a step failed.
+    type Error: From<HostError>;
+
+    /// Writes and syncs [`IMAGE`]. A rejection must change nothing.
+    fn save(&mut self, disk: &RealDisk) -> Result<Self::Record, Self::Error>;
+    /// Opens the image. Returns `None` if an earlier attempt has restored it.
+    fn open(disk: &RealDisk, record: &Self::Record) -> Result<Option<Self::Image>, Self::Error>;
+    /// The directory of an additional group that is in the image. Other groups stay in place.
+    fn group(_: &Self::Record) -> Option<String> {
+        None
+    }
+    /// Creates the new member.
+    fn restore(
+        &mut self,
+        disk: &RealDisk,
+        record: &Self::Record,
+        image: Self::Image,
+    ) -> Result<(), Self::Error>;
+    /// Moves the record away.
+    fn finish(self, disk: &RealDisk, record: Self::Record) -> std::io::Result<Self::Outcome>;
+}
+
+/// Recovers a stopped member, or completes an interrupted recovery.
+pub fn run<R: Recovery>(disk: &RealDisk, mut steps: R) -> Result<R::Outcome, R::Error> {
+    let ((_lock, disk), failed) = (lock(disk)?, failed(disk));
+    let record = if let Some(text) = whole::read(&disk, RECOVERY, RECORD_MAX).map_err(&failed)? {
+        serde_json::from_slice(&text)
+            .map_err(|error| {
+                let why = format!("{RECOVERY} is corrupt ({error}); use {IMAGE} as a backup");
+                HomeError::Disk(format!(
+                    "{} has an unfinished recovery, but {why}",
+                    disk.root().display()
+                ))
+            })
+            .map_err(HostError::from)?
+    } else {
+        let record = steps.save(&disk)?;
+        let write = || disk.replace_private(RECOVERY, &serde_json::to_vec_pretty(&record)?);
+        write().map_err(&failed)?;
+        record
+    };
+    if let Some(image) = R::open(&disk, &record)? {
+        move_old_files(&disk, R::group(&record).as_deref().as_slice()).map_err(&failed)?;
+        steps.restore(&disk, &record, image)?;
+    }
+    Ok(steps.finish(&disk, record).map_err(failed)?)
+}

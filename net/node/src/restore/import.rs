@@ -1,0 +1,108 @@
+//! Bootstraps a cluster of one member from an image.
+//!
+//! The image is read once, so it may come from a pipe. A marker file is in the data directory from before the first
+//! write until after the last. No node starts while it is there, and the next import discards what a killed one left.
+//! Invariant: the marker is created only where no Raft state is, so an import removes only what an import wrote.
+
+use super::{History, RestoreError, of_image, owned, random, restore_on, unusable};
+use crate::config::check_name;
+use holdfast_consensus::ClusterId;
+use holdfast_env as env;
+use holdfast_fsm::backup::{Contents, IMPORT};
+use holdfast_host::internal::FrontEnd;
+use holdfast_host::restore::files::{is_data_dir, raft_state, set_aside};
+use holdfast_host::rivals::RESTORED;
+use holdfast_log::{Disk, IdentityState, RealDisk, inspect};
+use holdfast_partitions::plane::DATA_DIRS;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// Everything that an import creates besides its marker. A member that has run also has a store.
+const CREATED: [&str; 7] =
+    ["identity", "identity.tmp", "formed", "log", "snap", "groups", RESTORED];
+
+/// Restores an image into `dir` as a new cluster, whose only member is `name`. Partition records stay in place.
+/// A directory that holds a member is [`RestoreError::Rejected`].
+pub fn import(image: &mut dyn Read, dir: &Path, name: &str) -> Result<Contents, RestoreError> {
+    import_named(image, "the backup", dir, name).map(|(contents, _)| contents)
+}
+
+/// Like [`import()`], and also returns the new cluster id. Errors call the image `image_name`.
+pub fn import_named(
+    image: &mut dyn Read,
+    image_name: &str,
+    dir: &Path,
+    name: &str,
+) -> Result<(Contents, ClusterId), RestoreError> {
+    check_name("name", name).map_err(|e| RestoreError::Rejected(e.to_string()))?;
+    let failed = |e: io::Error| unusable(dir, &e);
+    let cluster = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
+    let new = History { cluster: Some(cluster), epoch: random()? };
+    let disk = env::create_disk(dir).map_err(failed)?;
+    owned(dir)?;
+    let (_lock, disk) = disk.exclusive("lock").map_err(|e| match e.kind() {
+        io::ErrorKind::WouldBlock => occupied(dir, "a node or another import is running on it"),
+        _ => failed(e),
+    })?;
+    claim(&disk)?;
+    let release = || disk.unlink(IMPORT).and_then(|()| disk.sync_dir(""));
+    let contents = restore_on(image, &disk, name, new).map_err(|error| {
+        of_image(image_name, error).map(|why| match discard(&disk).and_then(|()| release()) {
+            Ok(()) => format!("{why}; nothing was imported"),
+            Err(e) => format!("{why}; cleaning up failed too ({e}); run the import again"),
+        })
+    })?;
+    release().map(|()| (contents, cluster)).map_err(failed)
+}
+
+fn occupied(dir: &Path, why: &str) -> RestoreError {
+    RestoreError::Rejected(format!("{} is not empty, so nothing was changed: {why}", dir.display()))
+}
+
+/// Leaves the marker and no Raft state, unless the directory belongs to a member or to another program.
+fn claim(disk: &RealDisk) -> Result<(), RestoreError> {
+    let (dir, failed) = (disk.root(), |e: io::Error| unusable(disk.root(), &e));
+    let is_foreign = |name: &String| name != "lost+found" && !DATA_DIRS.contains(&name.as_str());
+    if !is_data_dir(disk).map_err(failed)?
+        && let Some(name) = disk.list("").map_err(failed)?.into_iter().find(is_foreign)
+    {
+        return Err(occupied(dir, &format!("it contains `{name}`; check the path")));
+    }
+    let mut state = raft_state(disk).map_err(failed)?;
+    state.retain(|name| *name != "access.json");
+    if state.contains(&IMPORT) && state.iter().all(|it| *it == IMPORT || CREATED.contains(it)) {
+        return discard(disk).map_err(failed);
+    }
+    // An unreadable identity may be that of a member.
+    let only_waited = matches!(inspect::identity(disk), Ok(Some(it)) if it.state == IdentityState::Empty)
+        && state.iter().all(|it| ["identity", "log", "snap", "peers", "peers.new"].contains(it));
+    if !state.is_empty() && !only_waited {
+        let remedy = FrontEnd::Executable.set_aside();
+        return Err(occupied(
+            dir,
+            &format!(
+                "it holds a member, which may be newer than the image. To import anyway, first {remedy}"
+            ),
+        ));
+    }
+    set_aside(disk)?;
+    disk.create_private(IMPORT).and_then(|_| disk.sync_dir("")).map_err(failed)
+}
+
+/// Removes what an import has written.
+fn discard(disk: &RealDisk) -> io::Result<()> {
+    CREATED.iter().try_for_each(|name| remove(disk, name))?;
+    disk.sync_dir("")
+}
+
+fn remove(disk: &RealDisk, path: &str) -> io::Result<()> {
+    match disk.is_dir(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(e) => Err(e),
+        Ok(false) => disk.unlink(path),
+        Ok(true) => {
+            disk.list(path)?.iter().try_for_each(|name| remove(disk, &format!("{path}/{name}")))?;
+            disk.sync_dir(path).and_then(|()| disk.remove_dir(path))
+        }
+    }
+}
