@@ -1,10 +1,10 @@
-//! An assignment that takes effect only while its owner is a member.
+//! An assignment that takes effect only while its owner is a member, and a change of owner without a move.
 //!
 //! A leader plans assignments from the configuration that it sees, and a member may be removed
 //! before they commit. [`Command::AssignPartition`](crate::Command::AssignPartition) cannot check
 //! that, because existing logs must replay to the same state.
 
-use crate::command::{AssignPartition, Envelope, encode_envelope, kind};
+use crate::command::{AssignPartition, Envelope, SetTarget, encode_envelope, kind};
 use crate::rules::Rule;
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
@@ -54,5 +54,30 @@ impl AssignToMember {
     /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
     pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
         codec::decode(WHAT, envelope.payload())
+    }
+}
+
+/// Payload of an entry of type [`kind::REASSIGN`]. The response is `Answer::MoveCompleted` with the resulting placement,
+/// or a rejection of `to`.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassign {
+    /// The partition, its current placement and its new owner.
+    pub to: SetTarget,
+    /// If true, the partition gets a new placement without the records of the old one, possibly on the same volume.
+    /// Otherwise the volume must be the same, and only the name of its node changes.
+    pub forced: bool,
+}
+
+impl Reassign {
+    /// As [`AssignToMember::encode`].
+    pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
+        let payload = codec::encode("reassignment", self)?;
+        Ok(encode_envelope(kind::REASSIGN, None, Some(request), &payload))
+    }
+
+    /// As [`AssignToMember::open`].
+    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
+        codec::decode("reassignment", envelope.payload())
     }
 }

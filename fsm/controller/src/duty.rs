@@ -4,7 +4,7 @@ use crate::Observation;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::codec::CodecError;
-use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_fsm::reap::Reap;
@@ -94,6 +94,8 @@ pub enum Proposal {
     Command(Command),
     /// Assigns a partition, unless its owner has been removed from the cluster.
     Assign(AssignToMember),
+    /// Gives a partition to the node that has its volume now.
+    Reassign(Reassign),
     /// Deletes expired keys.
     Expire(Expire),
     /// Removes tombstones.
@@ -113,6 +115,7 @@ impl Proposal {
         match self {
             Self::Command(command) => command.encode_unique(None, request),
             Self::Assign(assign) => assign.encode(request),
+            Self::Reassign(reassign) => reassign.encode(request),
             Self::Expire(expire) => expire.encode(request),
             Self::Reap(reap) => reap.encode(request),
             Self::Trim => StreamCommand::Trim.encode(None, request),

@@ -1,5 +1,4 @@
 //! Moves partitions off draining nodes, and towards an even spread on request or for a new voter.
-//! After an import, it also moves them off the volumes of the exported cluster.
 //!
 //! The duty is level-triggered, so a new leader continues the work of the previous one. A pass by a
 //! deposed leader is harmless: each command names the placement or move that it is based on, and the
@@ -14,7 +13,6 @@ use crate::records::{Codec, PartitionGoals, Rules, brokers};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
 use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
-use holdfast_fsm::backup::Imported;
 use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, ReadError};
@@ -72,8 +70,6 @@ enum InFlight {
     VolumesReturned,
     /// Starts a rebalance for a new voter.
     VoterJoined,
-    /// Turns the record of an import into goals.
-    Imported,
     Pass {
         started: Micros,
         ends_rebalance: bool,
@@ -90,7 +86,7 @@ impl Duty for Moves {
         let observed = cx.observed;
         match (event, self.in_flight.take()) {
             (Event::Confirmed, Some(InFlight::Barrier(term))) => self.confirmed = Some(term),
-            (Event::Timer, Some(InFlight::Barrier(_))) | (_, Some(InFlight::Imported)) => {}
+            (Event::Timer, Some(InFlight::Barrier(_))) => {}
             (Event::Proposed(replies), Some(InFlight::VolumesReturned)) => {
                 if !goals_stored(&replies) {
                     self.memory = Memory::default();
@@ -127,10 +123,6 @@ impl Moves {
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
         let placement_changes = cx.view.placement_changes();
         let (stored, mut goals) = PartitionGoals::load(cx)?;
-        if let Some(command) = after_import(stored.as_ref(), &goals, cx)? {
-            self.in_flight = Some(InFlight::Imported);
-            return Ok(Action::Propose(vec![Proposal::Command(command)]));
-        }
         let voters = voters_to_rebalance(&goals, cx)?;
         if !goals.rebalance && !voters.is_subset(&goals.rebalanced) {
             (goals.rebalance, self.in_flight) = (true, Some(InFlight::VoterJoined));
@@ -197,30 +189,6 @@ fn drop_finished(goals: &mut PartitionGoals, ownership: &Ownership, members: &Me
     let owners = ownership.owned.keys().chain(ownership.held.keys());
     let in_use: BTreeSet<_> = owners.map(|owner| owner.volume.to_string()).collect();
     goals.imported_disks.retain(|volume| in_use.contains(volume));
-}
-
-/// Returns the next step after an import: declare the old volumes lost, then delete the record.
-///
-/// This waits until the cluster has its former size. Otherwise the first node would get every
-/// partition, and brokers would have to copy most of them again.
-fn after_import(
-    stored: Option<&Bytes>,
-    goals: &PartitionGoals,
-    cx: &Context<'_>,
-) -> Result<Option<Command>, ReadError> {
-    let Some(Imported { voters, mut volumes }) = Imported::read(cx.view)? else { return Ok(None) };
-    let live = cx.observed.live_owners();
-    if (live.len() as u64) < voters {
-        return Ok(None);
-    }
-    volumes.retain(|volume| live.iter().all(|owner| owner.volume != *volume));
-    let mut wanted = goals.clone();
-    wanted.imported_disks.extend(volumes.iter().map(ToString::to_string));
-    if wanted == *goals {
-        return Ok(Some(Command::KvDelete { key: Imported::KEY.into() }));
-    }
-    wanted.rebalance = true;
-    Ok(Some(store_goals(stored.cloned(), &wanted)))
 }
 
 /// Returns the ids of the voters that can take partitions now, or none unless the rules ask for a

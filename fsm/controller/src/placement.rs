@@ -1,4 +1,4 @@
-//! Assigns an owner to each partition that has none.
+//! Assigns an owner to each partition that has none, and follows a volume to a node with another name.
 //!
 //! The duty is level-triggered: each pass reads the state and proposes what is missing. A pass by a
 //! deposed leader is harmless, because the store rejects an assignment if the partition has an owner
@@ -6,13 +6,14 @@
 //! no longer a member.
 
 use crate::duty::answer;
+use crate::moves::partition_ref;
 use crate::ownership::eligible;
 use crate::records::{PartitionGoals, Rules, brokers};
 use crate::separation::{self, Parents};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Step};
 use holdfast_consensus::{Index, Micros, Term};
-use holdfast_fsm::assign::AssignToMember;
-use holdfast_fsm::command::{AssignPartition, PartitionRef, kind};
+use holdfast_fsm::assign::{AssignToMember, Reassign};
+use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget, kind};
 use holdfast_fsm::records::{Counts, Owner, Topic};
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::separation::Separation;
@@ -48,6 +49,7 @@ struct Inputs {
     /// The last entry that added partitions to a topic, which changes no row count.
     grown: Index,
     live: Vec<Owner>,
+    members: usize,
 }
 
 impl Duty for Placement {
@@ -61,7 +63,11 @@ impl Duty for Placement {
         let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));
         if let Event::Proposed(replies) = event {
             let answers = replies.iter().filter_map(answer);
-            let count = answers.filter(|it| matches!(it, Answer::PartitionAssigned { .. })).count();
+            let count = answers
+                .filter(|it| {
+                    matches!(it, Answer::PartitionAssigned { .. } | Answer::MoveCompleted { .. })
+                })
+                .count();
             cx.notices.push(Notice::Info(format!("gave {count} partitions an owner")));
             return idle;
         }
@@ -75,13 +81,19 @@ impl Duty for Placement {
         if now < *changed + GRACE && observed.expects_voter(&live) {
             return idle;
         }
-        let inputs = Inputs { term, counts: cx.view.held()?.counts, grown: cx.view.grown()?, live };
+        let (counts, members) = (cx.view.held()?.counts, observed.membership.names.len());
+        let inputs = Inputs { term, counts, grown: cx.view.grown()?, live, members };
         if self.settled.as_ref().is_some_and(|(last, at)| *last == inputs && now < at + PASS_EVERY)
         {
             return idle;
         }
-        let planned = pass(&inputs.live, cx)?;
+        let (unowned, owned) = read_topics(cx.view)?;
+        let planned = pass(&inputs.live, &unowned, &owned, cx)?;
         if planned.is_empty() {
+            let renames = renames(&inputs.live, &owned, cx)?;
+            if !renames.is_empty() {
+                return Ok(Action::Propose(renames));
+            }
             self.settled = Some((inputs, now));
             return idle;
         }
@@ -89,19 +101,58 @@ impl Duty for Placement {
     }
 }
 
-fn pass(live: &[Owner], cx: &mut Context<'_>) -> Result<Vec<Planned>, ReadError> {
-    let (unowned, owned) = read_topics(cx.view)?;
+/// Gives partitions to the voter that has their volume under a new name.
+///
+/// Invariant: no member can still serve them under the old name. A member that is only silent may have the original of
+/// a copied volume.
+fn renames(
+    live: &[Owner],
+    owned: &BTreeMap<Owner, u64>,
+    cx: &mut Context<'_>,
+) -> Result<Vec<Proposal>, ReadError> {
+    let mut proposals = Vec::new();
+    for old in owned.keys().filter(|old| !live.contains(old)) {
+        let Some(new) = live.iter().find(|new| new.volume == old.volume) else { continue };
+        let members = cx.observed.membership.names.values().filter(|it| **it == old.node).count();
+        if members > live.iter().filter(|it| it.node == old.node).count() {
+            continue;
+        }
+        if cx.observed.supported_type.max(cx.view.newest_type()?) < kind::REASSIGN {
+            let text = format!(
+                "{} has the partitions of {}, and serves them once every member is known to run this build; see `holdfast status`",
+                new.node, old.node
+            );
+            cx.notices.push(Notice::Persistent { subject: "renamed_owner", text });
+            continue;
+        }
+        for row in cx.view.assignments_of(old, None, PAGE)?.value {
+            if row.owner == *old && row.target.as_ref().is_none_or(|it| it.owner != *new) {
+                let (of, placed) = (partition_ref(&row), row.stamp.incarnation);
+                let to = SetTarget { of, placed, target: new.clone() };
+                proposals.push(Proposal::Reassign(Reassign { to, forced: false }));
+            }
+        }
+    }
+    Ok(proposals)
+}
+
+fn pass(
+    live: &[Owner],
+    unowned: &[Unowned],
+    owned: &BTreeMap<Owner, u64>,
+    cx: &mut Context<'_>,
+) -> Result<Vec<Planned>, ReadError> {
     if unowned.is_empty() {
         return Ok(Vec::new());
     }
     // Read after the topics, so that a topic that was created with its link is never seen without it.
     let parents = separation::parents(cx.view, &Rules::read(cx.view)?)?;
-    let separation = read_locations(cx.view, &parents, &unowned)?;
+    let separation = read_locations(cx.view, &parents, unowned)?;
     let (_, mut goals) = PartitionGoals::load(cx)?;
     goals.retain(&cx.observed.membership);
     let dead = brokers::dead(cx.view)?;
-    let (due, eligible) = (parents_first(&unowned, &parents), eligible(live, &goals, &dead));
-    let planned = plan_apart(&due, &eligible, &owned, PER_PASS, &separation);
+    let (due, eligible) = (parents_first(unowned, &parents), eligible(live, &goals, &dead));
+    let planned = plan_apart(&due, &eligible, owned, PER_PASS, &separation);
     if eligible.is_empty() {
         let why = match (live.is_empty(), dead.is_empty()) {
             (true, _) => "no voter is available",

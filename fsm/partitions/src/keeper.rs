@@ -2,8 +2,13 @@
 //! ones to the trash and processes the trash. All state is on disk or in the metadata, so a pass
 //! can be interrupted at any point and the next one continues.
 
+mod provision;
+
+#[doc(hidden)]
+pub use provision::{Shortfall, Wanted};
+
 use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
-use crate::metadata::{Metadata, Unreadable};
+use crate::metadata::{Metadata, Placement, Unreadable};
 use crate::plane::{Found, PartitionStorage, Place, PlaneError, Reason, Sweep, Volume};
 use crate::stamp::CopyStamp;
 use bytes::Bytes;
@@ -53,6 +58,22 @@ pub trait Host {
         let _ = place;
         None
     }
+
+    /// Checks that `owner` has the records of another copy of its partition. It runs before the target of an aborted move
+    /// goes to the trash, and before a copy of a live topic is removed permanently. It may block. By default the
+    /// metadata is trusted, which cannot know that the owner's disk has failed.
+    ///
+    /// # Errors
+    /// [`Keep`], if this may be the last copy.
+    fn check_redundant(
+        &self,
+        copy: &CopyStamp,
+        owner: &Placement,
+        state_epoch: u64,
+    ) -> Result<(), Keep> {
+        let _ = (copy, owner, state_epoch);
+        Ok(())
+    }
 }
 
 /// The points at which a pass may be suspended, for a caller that cannot block in [`Host::ask`].
@@ -93,7 +114,7 @@ pub enum Event<'a> {
     Permitted(&'a Proof),
     /// A copy went to the trash.
     Trashed(&'a Place, &'a Proof),
-    /// A copy was restored from the trash because it is live again.
+    /// A copy is live again. It was restored from the trash, or adopted after a disaster.
     PutBack(&'a Place),
     /// A copy was removed from the trash permanently.
     Reaped(&'a Place),
@@ -250,6 +271,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                     return Err(Keep::AskLeader);
                 }
                 let permit = self.permit(claim, proved, &mut questions, waiter).await?;
+                self.check_redundant(&copy)?;
                 let proof = permit.proof().clone();
                 self.storage.trash(permit, &self.metadata)?;
                 self.host.done(Event::Trashed(&place, &proof));
@@ -305,6 +327,12 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         Ok(placement.is_some_and(|row| {
             row.topic == copy.topic && row.stamp.incarnation > copy.placed.incarnation
         }))
+    }
+
+    fn check_redundant(&self, copy: &CopyStamp) -> Result<(), Keep> {
+        let evidence = self.metadata.evidence(&Claim::CopyGone(copy.clone()))?;
+        let owner = evidence.placement.filter(|row| row.topic == copy.topic);
+        owner.map_or(Ok(()), |owner| self.host.check_redundant(copy, &owner, evidence.state_epoch))
     }
 
     /// Trashes a copy whose partition has moved away.
@@ -389,6 +417,9 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
 
     /// Removes a copy from the trash permanently.
     fn reap(&self, permit: Permit, now: Micros, delay: Micros) -> Result<Proof, Keep> {
+        let copy = permit.claim().copy().ok_or(Keep::WrongPermit)?;
+        self.storage.old_enough(&Place::of(copy).to_string(), now, delay)?;
+        self.check_redundant(copy)?;
         let proof = permit.proof().clone();
         let place = self.storage.reap(permit, &self.metadata, now, delay)?;
         self.host.done(Event::Reaped(&place));

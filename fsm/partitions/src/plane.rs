@@ -15,6 +15,7 @@
 //!
 //! ```text
 //! data/volume                      the cluster, node and volume that own this directory
+//! data/inventory                   the placements that have had a copy here, and earlier owners
 //! data/topics/PLACE/stamp          a partition copy, with its records and cursors next to it
 //! data/trash/PLACE, PLACE.reason   a removed copy, and the reason
 //! data/trash/note-N.reason         a replaced cursor or discarded records
@@ -24,10 +25,12 @@
 //! The module assumes that one process holds the data directory's lock. No other code may rename or
 //! remove anything here, except for the broker's own files inside a live copy.
 
+mod adoption;
 mod copies;
 mod cursors;
 mod discard;
 mod files;
+mod inventory;
 mod layout;
 mod trash;
 mod writer_gate;
@@ -35,7 +38,7 @@ mod writer_gate;
 pub use copies::{Found, Sweep};
 pub use cursors::{Cursor, SeenCursor};
 pub use discard::{DISCARD_MAX, Discarded};
-pub use layout::{DATA_DIR, DATA_DIRS, Place};
+pub use layout::{CLOSED_FILE, DATA_DIR, DATA_DIRS, Place};
 pub use trash::{Reason, Trashed};
 pub use writer_gate::{Entered, Lease};
 
@@ -264,7 +267,8 @@ fn own_volume(bytes: &[u8], cluster: ClusterId, node: &str) -> Result<Volume, Pl
     }
     Err(PlaneError::Foreign(format!(
         "the directory {DATA_DIR} belongs to node `{}` of cluster {}, and this is node `{node}` of cluster {cluster}: \
-         nothing was changed; mount the volume that belongs to this node",
+         nothing was changed; mount the volume that belongs to this node. To keep using these records, restore their \
+         cluster from a backup, or let a new member of it start on them",
         volume.node, volume.cluster,
     )))
 }

@@ -1,4 +1,4 @@
-//! Partition ownership. A placement is created once, and afterwards changes only through a move
+//! Partition ownership. A placement is created once, and afterwards changes only through a command
 //! that names the current placement. A proposer with a stale view therefore cannot take a partition
 //! from its owner.
 
@@ -8,6 +8,8 @@ use crate::command::{AbortMove, AssignPartition, CompleteMove, PartitionRef, Set
 use crate::records::{
     Assignment, ResourceKind, Stamp, Target, assignment_key, assignments_of, move_name,
 };
+use crate::{Command, Rule};
+use holdfast_command::assign::Reassign;
 use holdfast_consensus::fault::StoreFault;
 
 pub(super) fn assign(
@@ -84,6 +86,32 @@ pub(super) fn complete(
     }
     context.rows.put(&assignment_key(&c.of.topic, c.of.partition), &row)?;
     Ok(Answer::MoveCompleted { incarnation: c.incarnation })
+}
+
+pub(super) fn reassign(
+    context: &mut ApplyContext<'_, '_>,
+    Reassign { to, forced }: Reassign,
+) -> Result<Answer, StoreFault> {
+    if let Err(rule) = Command::SetTarget(to.clone()).validate() {
+        return Ok(Answer::Invalid(rule));
+    }
+    let mut row = match assignment(context, &to.of)? {
+        Ok(row) if row.stamp.incarnation == to.placed => row,
+        Ok(row) => return Ok(Answer::WrongPlacement { current: row.stamp.incarnation }),
+        Err(rejection) => return Ok(rejection),
+    };
+    if let Some(target) = row.target.as_ref().filter(|it| forced || it.owner == to.target) {
+        return Ok(Answer::MoveUnderWay { incarnation: target.stamp.incarnation });
+    }
+    if forced {
+        row.stamp = new_move(context, &to.of);
+        (row.length, row.forced_at) = (0, Some(row.stamp.incarnation));
+    } else if row.owner.volume != to.target.volume {
+        return Ok(Answer::Invalid(Rule::Owner));
+    }
+    row.owner = to.target;
+    context.rows.put(&assignment_key(&to.of.topic, to.of.partition), &row)?;
+    Ok(Answer::MoveCompleted { incarnation: row.stamp.incarnation })
 }
 
 /// Aborts a move. Its tombstone allows the target to delete its copy.

@@ -23,7 +23,6 @@ mod rows;
 pub use archive::{Contents, Destination, StreamContents, Verifier, restore};
 pub use bootstrap::{Frames, RestoredIdentity, found};
 pub use check::{Checker, check};
-pub use continuation::Imported;
 pub use last::{LastState, last_state, last_state_of};
 pub use rows::{Changed, Row, Rows, compare};
 

@@ -1,8 +1,8 @@
 //! Rewrites the rows of a restored state: applies its edits, and gives topics, placements and links to the new cluster.
 //!
 //! The guard quarantines a directory whose stamp names another cluster, and no node creates such a directory. So an
-//! imported topic could never have partitions again if it kept its stamp. Only the cluster id changes. Directories of
-//! the old cluster therefore still match no stamp, and stay quarantined.
+//! imported topic could never have partitions again if it kept its stamp. Only the cluster id changes. Each node makes
+//! the same change to the directories that the restored state places on its volume.
 
 use super::BackupError;
 use super::continuation::Edits;

@@ -78,7 +78,7 @@ fn adds_data(view: &View, envelope: &Envelope<'_>) -> bool {
         },
         // Abandoning the streams places them in a new group, which frees their space.
         kind::STREAM => !StreamRequest::open(envelope).is_ok_and(|(_, it)| matches!(it.command, StreamCommand::Place { .. })),
-        kind::ASSIGN_TO_MEMBER | kind::ALTER_TOPIC => false,
+        kind::ASSIGN_TO_MEMBER | kind::REASSIGN | kind::ALTER_TOPIC => false,
         kind::CHECKED_TOPIC => !CheckedCommand::open(envelope).is_ok_and(|(_, it)| matches!(it.operation, TopicOperation::Topic(TopicCommand::Alter(_)))),
         _ => envelope.command().map_or(true, command_grows),
     }

@@ -174,7 +174,7 @@ impl<D: Disk> Directory<D> {
         epoch: u64,
         membership: Membership,
     ) -> Result<(), Refusal> {
-        self.check_partitions(cluster)?;
+        self.check_partitions(cluster, false)?;
         self.home.bootstrap(cluster, epoch, membership).map_err(directory_error)
     }
 
@@ -183,7 +183,7 @@ impl<D: Disk> Directory<D> {
     /// # Errors
     /// As [`Directory::found`].
     pub fn adopt(&mut self, cluster: ClusterId, epoch: u64) -> Result<(), Refusal> {
-        self.check_partitions(cluster)?;
+        self.check_partitions(cluster, false)?;
         self.home.adopt(cluster, epoch).map_err(directory_error)
     }
 
@@ -199,22 +199,21 @@ impl<D: Disk> Directory<D> {
         epoch: u64,
         first: Option<&Membership>,
     ) -> Result<(), Refusal> {
-        self.check_partitions(cluster)?;
+        // A cluster that has its first configuration was not restored.
+        self.check_partitions(cluster, first.is_none())?;
         startup::Directory::join(&mut self.home, cluster, epoch, first).map_err(directory_error)
     }
 
-    /// Checks that any partitions in the directory belong to this node and this cluster. The
+    /// Checks that any partitions in the directory belong to this cluster, unless it may have been restored. The
     /// preflight has already checked that a directory without a cluster has no store or snapshots.
-    fn check_partitions(&self, cluster: ClusterId) -> Result<(), Refusal> {
+    fn check_partitions(&self, cluster: ClusterId, may_be_restored: bool) -> Result<(), Refusal> {
         if self.partitions == Partitions::Elsewhere {
             return Ok(());
         }
-        PartitionStorage::check(&self.disk, cluster, &self.identity().name).map(drop).map_err(
-            |why| {
-                let why = HomeError::Refused(why.to_string());
-                Refusal::Directory { by: Stage::Plane, why }
-            },
-        )
+        PartitionStorage::check_heir(&self.disk, cluster, &self.identity().name, |owner| {
+            may_be_restored || owner.cluster == cluster
+        })
+        .map_err(storage_error)
     }
 
     /// Opens the store as decided, without a replica.
@@ -239,6 +238,11 @@ impl<D: Disk> Directory<D> {
         now: Micros,
     ) -> Result<Member<D>, Refusal> {
         let disk = self.disk.clone();
+        // This precedes the store, whose absence shows that the member is new.
+        if self.partitions == Partitions::Here && self.is_formed() {
+            let Identity { cluster, name, .. } = self.identity();
+            PartitionStorage::inherit(disk.clone(), *cluster, name).map_err(storage_error)?;
+        }
         let started = self.open_store(decide_online)?;
         let Started { lock, identity, mut log, mut store, plan } = started;
         let replica = open_replica(config(&identity), seed, &mut log, &mut store, now)
@@ -274,6 +278,14 @@ impl<D: Disk> startup::Directory for Directory<D> {
     ) -> Result<(), Refusal> {
         self.join(id, epoch, first)
     }
+}
+
+fn storage_error(why: PlaneError) -> Refusal {
+    let why = match why {
+        PlaneError::Disk(why) => HomeError::Disk(why),
+        why => HomeError::Refused(why.to_string()),
+    };
+    Refusal::Directory { by: Stage::Plane, why }
 }
 
 fn directory_error(why: HomeError) -> Refusal {

@@ -4,7 +4,7 @@ use super::{Deadline, Draw, Drawn};
 use crate::model::Resource;
 use holdfast_consensus::{ClusterId, Index, MemberId};
 use holdfast_fsm::Command;
-use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, DetachChild, PartitionRef, SetTarget,
 };
@@ -50,8 +50,12 @@ impl Draw<'_> {
         }
     }
 
-    /// An assignment that names a member, whose id or name is sometimes wrong.
+    /// An assignment that names a member, whose id or name is sometimes wrong, or a reassignment.
     pub fn assign_to_member(&mut self, topic: String) -> Drawn {
+        if let Command::SetTarget(to) = self.place(topic.clone()) {
+            return Reassign { to, forced: self.choices.chance("forced", 500) }
+                .encode(self.request);
+        }
         let mut members: Vec<_> = self.model.membership.names.clone().into_iter().collect();
         members.push((MemberId(1), "x0".to_owned()));
         let (member, node) = self.one_of("member", &members);

@@ -149,6 +149,31 @@ impl Placements {
         Ok(Answer::MoveStarted { incarnation: index })
     }
 
+    /// Renames the owner, or starts and forces a move in one step.
+    pub(super) fn reassign(
+        &mut self,
+        c: SetTarget,
+        forced: bool,
+        index: u64,
+    ) -> Result<Answer, Answer> {
+        let row = self.of(&c.of)?;
+        match row.target.clone() {
+            _ if row.placed != c.placed => Err(Answer::WrongPlacement { current: row.placed }),
+            Some((incarnation, to)) if forced || to == c.target => {
+                Err(Answer::MoveUnderWay { incarnation })
+            }
+            _ if forced => {
+                row.target = Some((index, c.target));
+                self.complete(&CompleteMove { of: c.of, incarnation: index, length: 0, forced })
+            }
+            _ if row.owner.volume == c.target.volume => {
+                row.owner = c.target;
+                Ok(Answer::MoveCompleted { incarnation: c.placed })
+            }
+            _ => Err(Answer::Invalid(holdfast_fsm::Rule::Owner)),
+        }
+    }
+
     /// The target of the wanted move, taken out of its row.
     fn end(&mut self, of: &PartitionRef, incarnation: u64) -> Result<(&mut Placed, Owner), Answer> {
         let row = self.of(of)?;

@@ -45,7 +45,7 @@ pub struct PartitionGoals {
     /// only under [`Rules::rebalance_on_join`](super::Rules::rebalance_on_join).
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub rebalanced: BTreeSet<String>,
-    /// The ids of the volumes of an exported cluster that still have partitions after its import.
+    /// The ids of the volumes that an earlier release has declared lost after an import.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub imported_disks: BTreeSet<String>,
     #[serde(flatten, deserialize_with = "sorted")]

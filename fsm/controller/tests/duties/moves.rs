@@ -1,10 +1,9 @@
 use crate::host::{Host, SECOND, drain, goals, moving, owner, run_with_broker, voters};
-use holdfast_consensus::{Term, codec};
+use holdfast_consensus::Term;
 use holdfast_controller::Duty;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::records::brokers::{lease_key, record_key};
 use holdfast_controller::records::{Codec, PartitionGoals, Rules};
-use holdfast_fsm::backup::Imported;
 
 #[test]
 fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
@@ -165,20 +164,4 @@ fn neither_a_restart_nor_a_new_leader_starts_a_rebalance() {
     host.set_peer(2, true, Some(0));
     run_with_broker(&mut host);
     assert_eq!((host.spread(), host.proposed), ([10, 6, 0], vec![]));
-}
-
-#[test]
-fn imported_partitions_are_spread_once_the_cluster_has_its_former_size() {
-    let (mut host, mut moves) = (Host::new(), Moves::default());
-    host.configure(voters(1..=2));
-    host.place("a", 38, 7, None);
-    host.place("moving", 1, 7, Some(8));
-    let imported = Imported { voters: 3, volumes: [owner(7).volume, owner(8).volume].into() };
-    host.put(Imported::KEY, codec::encode("imported", &imported).expect("small"));
-    host.run(&mut moves, 10 * SECOND);
-    assert_eq!(host.proposed, []);
-    host.configure(voters(1..=3));
-    host.run(&mut moves, 20 * SECOND);
-    assert_eq!(host.spread(), [13, 13, 13]);
-    assert_eq!((goals(&host), host.get(Imported::KEY)), (PartitionGoals::default(), None));
 }

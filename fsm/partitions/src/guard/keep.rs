@@ -58,8 +58,8 @@ reasons! {
         /// This cluster.
         mine: ClusterId,
     } = "other-cluster":
-        "it was created by cluster {found}, but this is cluster {mine}: quarantined; move it \
-         to its own cluster or remove it manually";
+        "it was created by cluster {found}, but this is cluster {mine}: quarantined; it may \
+         be newer than the backup that this cluster was restored from, and the only copy of its records";
     OtherEpoch {
         /// The epoch in the stamp or tombstone.
         found: u64,
@@ -94,7 +94,7 @@ reasons! {
     AskLeader = "ask-leader":
         "the leader must confirm this";
     NoOwner = "no-owner":
-        "the partition has no owner on this replica; it must be assigned first";
+        "no owner is known to have the partition, so this may be its last copy";
     NotNewer {
         /// The current placement.
         placed: u64,

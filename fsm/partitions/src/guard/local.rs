@@ -220,6 +220,10 @@ fn older_file(attachment: &Stamp, file: &Stamp) -> Result<(), Keep> {
     if !comparable || file.kind != attachment.kind || file.name != attachment.name {
         return Err(Keep::BadStamp("the file belongs to another attachment".to_owned()));
     }
+    // A link that was created after a restore supersedes every link from before it.
+    if file.epoch < attachment.epoch {
+        return Ok(());
+    }
     same_epoch(file.epoch, attachment.epoch)?;
     let (file, mine) = (file.incarnation, attachment.incarnation);
     if file > mine { Err(Keep::Behind { file, mine }) } else { Ok(()) }

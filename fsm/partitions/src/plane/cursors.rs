@@ -55,17 +55,59 @@ impl<D: Disk> PartitionStorage<D> {
     /// # Errors
     /// As [`PartitionStorage::cursor`].
     pub fn cursors(&self, copy: &CopyStamp) -> Result<Vec<(Stamp, Cursor)>, Keep> {
-        let names = self.disk.list(&Place::of(copy).dir()).map_err(disk)?;
         let mut all = Vec::new();
-        for [incarnation, epoch, group] in names.iter().filter_map(|name| child_of_cursor(name)) {
-            let (cluster, kind, name) = (copy.topic.cluster, ResourceKind::Topic, String::new());
-            let child = Stamp { cluster, epoch, group, kind, name, incarnation };
+        for child in self.children(copy)? {
             if let Some(SeenCursor { cursor, .. }) = self.cursor(copy, &child)? {
                 // An attachment has the same name as its child.
                 all.push((Stamp { name: cursor.attachment.name.clone(), ..child }, cursor));
             }
         }
         Ok(all)
+    }
+
+    /// The children that have a cursor in a copy, without their names.
+    fn children(&self, copy: &CopyStamp) -> Result<Vec<Stamp>, Keep> {
+        let names = self.disk.list(&Place::of(copy).dir()).map_err(disk)?;
+        let (cluster, kind) = (copy.cluster(), ResourceKind::Topic);
+        let child = |[incarnation, epoch, group]: [u64; 3]| Stamp {
+            cluster,
+            epoch,
+            group,
+            kind,
+            name: String::new(),
+            incarnation,
+        };
+        Ok(names.iter().filter_map(|name| child_of_cursor(name)).map(child).collect())
+    }
+
+    /// Gives the cursors of an adopted copy to its cluster.
+    pub(super) fn restamp_cursors(&self, copy: &CopyStamp) -> Result<(), Keep> {
+        for child in self.children(copy)? {
+            match self.cursor(copy, &child) {
+                Ok(Some(SeenCursor { mut cursor, .. })) => {
+                    (cursor.attachment.cluster, cursor.parent.cluster) =
+                        (copy.cluster(), copy.cluster());
+                    self.put_cursor(copy, &child, &cursor)?;
+                }
+                // A corrupt cursor is reported when it is used, and must not strand the records.
+                Ok(None) | Err(Keep::BadStamp(_)) => {}
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the owner's cursor in the target of a move, unless the target has a later one.
+    #[doc(hidden)]
+    pub fn receive_cursor(&self, copy: &CopyStamp, child: &Stamp, to: &Cursor) -> Result<(), Keep> {
+        self.locked(&copy.topic.name, || {
+            of_this_parent(copy, to)?;
+            let is_later = |it: &Cursor| (&it.attachment, it.next) >= (&to.attachment, to.next);
+            match self.cursor(copy, child)? {
+                Some(seen) if is_later(&seen.cursor) => Ok(()),
+                _ => self.put_cursor(copy, child, to),
+            }
+        })
     }
 
     /// Drops every cursor whose attachment `permit` proves deleted. This covers links that ended

@@ -6,12 +6,16 @@ use std::fmt;
 /// The partition storage directory, relative to the root of the disk.
 pub const DATA_DIR: &str = "data";
 pub(super) const VOLUME_FILE: &str = "data/volume";
+pub(super) const INVENTORY_FILE: &str = "data/inventory";
 pub(super) const TOPICS_DIR: &str = "data/topics";
 pub(super) const TRASH_DIR: &str = "data/trash";
 pub(super) const TMP_DIR: &str = "data/tmp";
 /// Its directories, parents first.
 pub const DATA_DIRS: [&str; 4] = [DATA_DIR, TOPICS_DIR, TRASH_DIR, TMP_DIR];
 const STAMP_FILE: &str = "stamp";
+/// The file in which a broker stores a copy's record count once it has stopped writing to it.
+#[doc(hidden)]
+pub const CLOSED_FILE: &str = "closed";
 const REASON: &str = ".reason";
 const NOTE: &str = "note-";
 /// Longest part of a topic's name in a path, in bytes.

@@ -33,6 +33,10 @@ impl Checksummed for Reason {
 }
 
 impl Reason {
+    pub(crate) const fn has_moved(&self) -> bool {
+        matches!(self.claim, Claim::MovedAway { .. })
+    }
+
     pub(super) fn of(permit: &Permit, count: u64, content: Vec<u8>) -> Self {
         let claim = match permit.claim() {
             Claim::Current { file: Some(file), .. } => Claim::Gone(file.clone()),
@@ -92,6 +96,13 @@ impl<D: Disk> PartitionStorage<D> {
         self.locked(&copy.topic.name, || {
             self.same_stamp(&place.trash_dir(), copy)?;
             live_again(copy, view)?;
+            // Only a restore revives a placement that has moved away. Its successor may have accepted more records.
+            if self.reason(&place.reason_name()).is_ok_and(|it| it.has_moved()) {
+                return Err(Keep::OtherEpoch {
+                    found: copy.placed.epoch,
+                    mine: view.state_id()?.state_epoch,
+                });
+            }
             if files::exists(&self.disk, &place.dir()).map_err(disk)? {
                 return Err(Keep::Occupied);
             }
@@ -175,11 +186,11 @@ impl<D: Disk> PartitionStorage<D> {
         if age >= delay { Ok(()) } else { Err(Keep::TooYoung { age, delay }) }
     }
 
-    fn forget(&self, name: &str) {
+    pub(super) fn forget(&self, name: &str) {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
     }
 
-    fn remove_reason(&self, place: &Place) -> Result<(), Keep> {
+    pub(super) fn remove_reason(&self, place: &Place) -> Result<(), Keep> {
         let path = format!("{TRASH_DIR}/{}", place.reason_name());
         if files::exists(&self.disk, &path).map_err(disk)? {
             self.disk.unlink(&path).map_err(disk)?;

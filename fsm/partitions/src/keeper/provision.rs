@@ -1,0 +1,171 @@
+//! Finds or creates the directory of each copy that the metadata places on this volume.
+//!
+//! Invariant: an owner gets an empty directory only for a placement that never had one. Otherwise it would acknowledge
+//! the offsets of the missing records again.
+
+use super::{Event, Host, PassError, Reconciler};
+use crate::guard::{Claim, Keep};
+use crate::metadata::Metadata;
+use crate::plane::{Place, PlaneError, Trashed};
+use crate::stamp::CopyStamp;
+use holdfast_disk::Disk;
+use std::collections::BTreeMap;
+
+/// A copy that this node should have.
+#[derive(Clone, Debug)]
+pub struct Wanted {
+    /// Its stamp.
+    pub copy: CopyStamp,
+    /// The number of records that it had when this node took over. `None` for the target of a move.
+    pub length: Option<u64>,
+}
+
+/// The copies that have no directory after a pass.
+#[derive(Debug, Default)]
+pub struct Shortfall {
+    /// Their records are missing, so an operator must decide.
+    pub lost: Vec<CopyStamp>,
+    /// The number that are left for a later pass.
+    pub pending: u64,
+    /// The first error.
+    pub failed: Option<PlaneError>,
+}
+
+/// The directories at the start of a pass.
+struct Stock {
+    live: BTreeMap<Place, Result<CopyStamp, Keep>>,
+    trash: Vec<Trashed>,
+}
+
+enum Source {
+    Present,
+    Adopt(Place),
+    Empty,
+    Lost,
+}
+
+const fn age(copy: &CopyStamp) -> (u64, u64) {
+    (copy.placed.epoch, copy.placed.incarnation)
+}
+
+impl Stock {
+    /// Decides where the directory of a copy comes from, if there is none in its place.
+    fn source(&self, Wanted { copy, length }: &Wanted, may_have_existed: bool) -> Source {
+        let trashed =
+            self.trash.iter().filter_map(|it| Some((it.copy.as_ref()?.as_ref().ok()?, &it.reason)));
+        let trashed = trashed.filter(|(it, _)| it.has_partition_of(copy));
+        match (trashed.clone().find(|(it, _)| age(it) == age(copy)), length) {
+            // A restore has undone its deletion. After a move, another node has the later records.
+            (Some((_, Ok(why))), _) if !why.has_moved() => Source::Adopt(Place::of(copy)),
+            (_, None) => Source::Empty,
+            (None, Some(0)) if !may_have_existed => {
+                // The placement starts without the previous owner's records, so it continues from any that are here.
+                let live = self.live.values().flatten().filter(|it| it.has_partition_of(copy));
+                let older = live.chain(trashed.map(|(it, _)| it)).filter(|it| age(it) < age(copy));
+                older
+                    .max_by_key(|it| age(it))
+                    .map_or(Source::Empty, |it| Source::Adopt(Place::of(it)))
+            }
+            _ => Source::Lost,
+        }
+    }
+}
+
+impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
+    /// Adopts the directories that exist for these copies, and creates at most `creates` others. `wanted` must have
+    /// every copy of this node that is not newer than its newest.
+    #[doc(hidden)]
+    pub fn provide(
+        &self,
+        mut wanted: Vec<Wanted>,
+        mut creates: usize,
+    ) -> Result<Shortfall, PassError> {
+        let (epoch, stored) = (self.current_epoch()?, self.storage.inventory()?);
+        let live = self.storage.list()?.into_iter().map(|it| (it.place, it.stamp)).collect();
+        let stock = Stock { live, trash: self.storage.trashed()? };
+        let (mut inventory, mut result) = (stored.clone(), Shortfall::default());
+        wanted.sort_by_key(|it| age(&it.copy));
+        for wanted @ Wanted { copy, length } in &wanted {
+            let (place, is_inherited) = (Place::of(copy), copy.placed.epoch != epoch);
+            let source = match stock.live.get(&place) {
+                Some(Ok(found)) if found == copy => Source::Present,
+                // Its broker has closed it, because the partition moved after the backup.
+                Some(_) if is_inherited && self.host.length(&place) > Some(0) => Source::Lost,
+                Some(_) => Source::Adopt(place.clone()),
+                None => stock.source(wanted, stored.covers(&copy.placed, epoch)),
+            };
+            let is_usable = match source {
+                Source::Present => Ok(true),
+                Source::Lost => Ok(false),
+                _ if result.failed.is_some() || self.status().shutting_down => Err(None),
+                Source::Adopt(from) => self.adopt(&from, copy),
+                Source::Empty if creates == 0 => Err(None),
+                Source::Empty => {
+                    creates -= 1;
+                    self.make(copy).map(|()| true).map_err(Some)
+                }
+            };
+            match is_usable {
+                Err(why) => {
+                    (result.pending, result.failed) = (result.pending + 1, result.failed.or(why))
+                }
+                Ok(_) if length.is_none() => {}
+                Ok(true) => inventory
+                    .inherited
+                    .extend(is_inherited.then_some((epoch, copy.placed.incarnation))),
+                Ok(false) => result.lost.push(copy.clone()),
+            }
+            // The placements of an earlier epoch may come in several passes, so no record is started for them.
+            if result.pending == 0
+                && (!is_inherited || stored.created.contains_key(&copy.placed.epoch))
+            {
+                let through = inventory.created.entry(copy.placed.epoch).or_default();
+                *through = copy.placed.incarnation.max(*through);
+            }
+        }
+        let left = stock
+            .live
+            .values()
+            .flatten()
+            .filter(|it| stored.inherited.contains(&(epoch, it.placed.incarnation)));
+        for copy in left.filter(|it| it.placed.epoch != epoch) {
+            if let Err(why) = self.release_inherited(copy, epoch) {
+                self.first_failure()(&Place::of(copy).to_string(), &why);
+            }
+        }
+        if inventory != stored {
+            result.failed = result.failed.or(self.storage.store_inventory(&inventory).err());
+        }
+        Ok(result)
+    }
+
+    /// Returns false if the directory is not a copy of this partition. Fails without an error while it has a writer.
+    fn adopt(&self, from: &Place, copy: &CopyStamp) -> Result<bool, Option<PlaneError>> {
+        match self.storage.adopt(from, copy, true) {
+            Ok(()) => self.host.done(Event::PutBack(&Place::of(copy))),
+            Err(Keep::InUse) => return Err(None),
+            Err(Keep::Disk(why)) => return Err(Some(PlaneError::Disk(why))),
+            // The sweep reports the directory.
+            Err(_) if *from == Place::of(copy) => return Ok(false),
+            Err(why) => return Err(Some(PlaneError::Disk(format!("cannot adopt {from}: {why}")))),
+        }
+        Ok(true)
+    }
+
+    /// The guard quarantines a copy from before a restore, because it may belong to the lost history. This one was the
+    /// owner afterwards. So once it has moved away and is closed, it gets the current epoch, and the usual rules apply.
+    fn release_inherited(&self, copy: &CopyStamp, epoch: u64) -> Result<(), Keep> {
+        let row = self.metadata.evidence(&Claim::CopyGone(copy.clone()))?.placement;
+        let has_moved = row.is_some_and(|it| {
+            it.topic == copy.topic
+                && it.stamp.epoch == epoch
+                && it.forced_at <= Some(copy.placed.incarnation)
+        });
+        if !has_moved || self.host.length(&Place::of(copy)).is_none() {
+            return Ok(());
+        }
+        let mut current = copy.clone();
+        current.placed.epoch = epoch;
+        self.storage.adopt(&Place::of(copy), &current, false)
+    }
+}

@@ -1,0 +1,49 @@
+//! Gives an existing copy the stamp of another placement or cluster. This destroys no record, and needs no permit.
+
+use super::files::{self, Checksummed};
+use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
+use super::{PartitionStorage, Place, disk};
+use crate::guard::Keep;
+use crate::stamp::{CopyStamp, Stamp};
+use holdfast_disk::Disk;
+
+impl CopyStamp {
+    /// True for two copies of the same partition and topic incarnation on one volume. An import changes the cluster id.
+    pub(crate) fn has_partition_of(&self, other: &Self) -> bool {
+        (self.volume, self.partition, self.topic.incarnation)
+            == (other.volume, other.partition, other.topic.incarnation)
+            && Stamp { cluster: other.cluster(), ..self.topic.clone() } == other.topic
+    }
+}
+
+impl<D: Disk> PartitionStorage<D> {
+    /// Turns the directory at `from` into the copy `new`. With `reopens`, it may get more records.
+    ///
+    /// The stamp changes last. After a crash the directory is at either place with its old stamp, and the call can be
+    /// repeated from there.
+    pub(crate) fn adopt(&self, from: &Place, new: &CopyStamp, reopens: bool) -> Result<(), Keep> {
+        let (to, exists) =
+            (Place::of(new).dir(), |path: &str| files::exists(&self.disk, path).map_err(disk));
+        self.locked(&new.topic.name, || {
+            let is_trashed = !exists(&from.dir())?;
+            let dir = if is_trashed { from.trash_dir() } else { from.dir() };
+            if !self.stamp_in(&dir)?.has_partition_of(new) || dir != to && exists(&to)? {
+                return Err(Keep::Occupied);
+            }
+            if dir != to {
+                self.gates.close(from)?;
+                self.disk.rename(&dir, &to).map_err(disk)?;
+                self.gates.forget(from);
+                self.forget(&from.to_string());
+                self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)?;
+            }
+            let closed = format!("{to}/{CLOSED_FILE}");
+            if reopens && exists(&closed)? {
+                self.disk.unlink(&closed).and_then(|()| self.disk.sync_dir(&to)).map_err(disk)?;
+            }
+            self.restamp_cursors(new)?;
+            self.replace(&to, &stamp_file(&to), &new.encode().map_err(disk)?).map_err(disk)?;
+            if is_trashed { self.remove_reason(from) } else { Ok(()) }
+        })
+    }
+}
