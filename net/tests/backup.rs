@@ -324,10 +324,13 @@ fn export_does_not_fall_back_to_an_old_node_after_an_upgraded_one_has_failed() {
 }
 
 #[test]
-fn imported_topics_get_partition_directories_and_can_be_deleted() {
+fn imported_partitions_without_their_disks_are_recreated_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut trio, image) = (founded(dir.path(), &[]), dir.path().join("image"));
     must(&trio, "topic create orders --partitions 3");
+    let areas = [0, 1, 2].map(|node| trio.data(node).join("data/topics"));
+    let directories = || areas.iter().flat_map(fs::read_dir).flatten().count();
+    eventually("the partitions are placed", || (directories() == 3).then_some(()));
     must(&trio, &format!("export {}", text(&image)));
     for node in 0..3 {
         trio.kill(node);
@@ -338,13 +341,12 @@ fn imported_topics_get_partition_directories_and_can_be_deleted() {
     for words in ["cluster join n2", "cluster join n3"] {
         must(&trio, words);
     }
-    let directories = || {
-        let of =
-            |node| fs::read_dir(trio.data(node).join("data/topics")).map_or(0, Iterator::count);
-        [0, 1, 2].map(of)
-    };
-    eventually("one partition on each node", || (directories() == [1; 3]).then_some(()));
+    assert_eq!(directories(), 0);
+    for name in ["n1", "n2", "n3"] {
+        must(&trio, &format!("node resume {name} --lost"));
+    }
+    eventually("they are recreated", || (directories() == 3).then_some(()));
     must(&trio, "health --wait");
     must(&trio, "topic delete orders");
-    eventually("the guard lets them go", || (directories() == [0; 3]).then_some(()));
+    eventually("the guard lets them go", || (directories() == 0).then_some(()));
 }

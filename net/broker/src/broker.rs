@@ -5,6 +5,7 @@ use crate::records::{Files, split_time};
 use crate::schema::Schema;
 use crate::wire::{Peers, Refused, Reply, Request, Target};
 use crate::{Args, Failed};
+use holdfast::ErrorKind;
 use holdfast::broker::{Batch, Builder, Link, Node, Partition, Records, Schemas, State, TopicId};
 use std::{io, path::Path, time::Duration};
 
@@ -121,12 +122,18 @@ impl Broker {
 
     // ANCHOR: discard
     async fn dispatch(&self, record: Accepted<TopicId>) -> Result<(), Failed> {
-        let Accepted { topic, partition, text } = record;
-        if self.knows(&topic).await? {
-            return self.deliver(&topic, partition, &text).await;
+        let Accepted { topic, partition, text } = &record;
+        if let Some(topic) = self.node.read_stale()?.resolve(topic).await? {
+            return self.deliver(&topic, *partition, text).await;
         }
         // The replica may be stale. The record stays in the outbox unless the guard has a proof.
-        self.node.discard(&topic, 1, text.into_bytes()).await?;
+        match self.node.discard(topic, 1, text.clone().into_bytes()).await {
+            // The topic is newer than a restored backup, so there never will be one.
+            Err(why) if why.kind() == ErrorKind::Conflict => {
+                return self.outbox.quarantine(&record);
+            }
+            result => result?,
+        }
         tracing::info!("discarded a record of {}, which was deleted", topic.name());
         Ok(())
     }
@@ -193,6 +200,6 @@ impl Broker {
 
 impl From<holdfast::Error> for Refused {
     fn from(why: holdfast::Error) -> Self {
-        if why.kind() == holdfast::ErrorKind::Unknown { Self::unknown(why) } else { Self::no(why) }
+        if why.kind() == ErrorKind::Unknown { Self::unknown(why) } else { Self::no(why) }
     }
 }

@@ -37,6 +37,16 @@ impl<T: Serialize + DeserializeOwned> Outbox<T> {
         self.files.push(&self.directory, vec![serde_json::to_string(record)?])
     }
 
+    /// Keeps a record that can never be forwarded for the operator, so that it does not block the others.
+    pub(crate) fn quarantine(&self, record: &Accepted<T>) -> Result<(), Failed> {
+        let directory = self.directory.join("quarantine");
+        fs::create_dir_all(&directory)?;
+        File::open(&self.directory)?.sync_all()?;
+        self.files.push(&directory, vec![serde_json::to_string(record)?])?;
+        tracing::warn!("kept a record of an unknown topic in {}", directory.display());
+        Ok(())
+    }
+
     /// Hands waiting records to `dispatch`, up to the first one that fails.
     pub(crate) async fn drain(
         &self,

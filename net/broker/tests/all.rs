@@ -3,6 +3,7 @@
 
 mod api;
 mod cluster;
+mod disasters;
 mod losses;
 mod moves;
 mod releases;

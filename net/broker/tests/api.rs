@@ -14,16 +14,18 @@ use tempfile::TempDir;
 
 /// A record is a byte of the file `bytes`. Each batch has one record, and is delivered twice.
 #[derive(Clone, Default)]
-struct Bytes {
-    nodes: Arc<Mutex<BTreeMap<String, Node>>>,
+pub(crate) struct Bytes {
+    pub(crate) nodes: Arc<Mutex<BTreeMap<String, Node>>>,
     panics: Arc<AtomicBool>,
+    /// Only the first record is delivered.
+    pub(crate) stalls: Arc<AtomicBool>,
 }
 
-fn bytes(directory: &Path) -> Vec<u8> {
+pub(crate) fn bytes(directory: &Path) -> Vec<u8> {
     fs::read(directory.join("bytes")).unwrap_or_default()
 }
 
-fn append(directory: &Path, more: &[u8]) -> io::Result<()> {
+pub(crate) fn append(directory: &Path, more: &[u8]) -> io::Result<()> {
     fs::write(directory.join("bytes"), [&bytes(directory), more].concat())
 }
 
@@ -34,6 +36,9 @@ impl Records for Bytes {
 
     async fn send(&self, batch: &Batch) -> io::Result<u64> {
         assert!(!self.panics.load(Ordering::Relaxed), "the broker has a bug");
+        if self.stalls.load(Ordering::Relaxed) && batch.records.start > 0 {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         let to = self.nodes.lock().expect("a lock")[&batch.to].clone();
         let first = usize::try_from(batch.records.start).expect("a small number");
         let record =

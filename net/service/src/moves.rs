@@ -3,16 +3,21 @@
 use super::leader::{POLL_EVERY, Pending, Progress, Relay, Routed};
 use super::partitions::Partition;
 use super::{Context, Need, Service};
+use holdfast_consensus::Membership;
+use holdfast_controller::Proposal;
 use holdfast_controller::moves::{self, LOST_AFTER};
 use holdfast_controller::records::PartitionGoals;
 use holdfast_env as env;
-use holdfast_fsm::command::SetTarget;
+use holdfast_fsm::assign::Reassign;
+use holdfast_fsm::command::{SetTarget, kind};
 use holdfast_fsm::records::Assignment;
 use holdfast_fsm::{Answer, Command, rules};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
+use holdfast_node::node::copy::wanted;
+use holdfast_node::node::owners::{Presence, presence};
 use holdfast_node::node::passes::Pass;
 use holdfast_node::store::{self, Reader, newest_view, reading};
 use schemars::JsonSchema;
@@ -173,11 +178,14 @@ async fn start_move(
     let published = node.published();
     let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
     let live = node.live_owners(replica);
-    let owner_answers = live.contains(&row.owner);
-    if row.target.is_none() && row.owner.node == to && owner_answers {
+    let mut has_records = live.contains(&row.owner);
+    if let Some(copy) = wanted(row, &row.owner).next().filter(|_| has_records && lost) {
+        has_records = presence(node, &row.owner, &copy).await != Presence::Missing;
+    }
+    if row.target.is_none() && row.owner.node == to && has_records {
         return Ok(false);
     }
-    if lost && owner_answers {
+    if lost && has_records {
         let why = format!(
             "{} is reachable, so it is not lost; move {of} without --lost to keep its records",
             row.owner.node
@@ -187,42 +195,73 @@ async fn start_move(
     let incarnation = match &row.target {
         Some(target) if target.owner.node == to => target.stamp.incarnation,
         Some(target) => {
-            let why = format!("{of} moves to {} already", target.owner.node);
-            return Err(Error::conflict(format!(
-                "{why}; `holdfast partition abort {of}` ends that"
-            )));
+            let other = &target.owner.node;
+            let advice = match has_records || !live.contains(&target.owner) {
+                true => format!("`holdfast partition abort {of}` ends that"),
+                false => format!(
+                    "it may have the last copy. If the owner's is permanently lost, `holdfast partition move {of} --to \
+                     {other} --lost` keeps the records that have arrived"
+                ),
+            };
+            return Err(Error::conflict(format!("{of} moves to {other} already; {advice}")));
         }
         None => {
+            let members = &replica.membership;
             let Some(target) = live.into_iter().find(|owner| owner.node == to) else {
-                let members = &replica.membership;
                 return Err(match members.voters.iter().any(|v| members.name_of(*v) == to) {
-                    true => Error::unavailable(format!("{} does not answer now", to)),
-                    false => Error::conflict(format!("{} is not a voter", to)),
+                    true => Error::unavailable(format!("{to} does not answer now")),
+                    false => Error::conflict(format!("{to} is not a voter")),
                 });
             };
-            let view = node.reader().ok_or_else(Error::busy)?;
-            let pass = Pass::start(&service.node, view.applied()?.0.term);
-            let mut goals = reading(view, PartitionGoals::read).await??;
-            goals.retain(&replica.membership);
-            if goals.drains(to) {
-                let why = format!("{} is draining", to);
-                return Err(Error::conflict(format!(
-                    "{why}; `holdfast node resume {}` ends that",
-                    to
-                )));
-            }
             let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
-            let command = Command::SetTarget(SetTarget { of, placed, target });
-            let audit = service.admit(cx, &command)?;
-            let result = store::propose_in(node, &pass, &command, cx.timeout_ms()).await;
-            audit.finish_command(&result);
-            move_number(result?.1)?
+            // In one step, the target continues from a copy that it has kept instead of creating an empty one.
+            let is_supported =
+                store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
+            let at_once = lost && (is_supported || target == row.owner);
+            let number =
+                set_target(service, cx, members, SetTarget { of, placed, target }, at_once).await?;
+            if at_once {
+                return Ok(true);
+            }
+            number
         }
     };
     if lost {
         moved(service, cx, &moves::complete(row, incarnation, 0, true)).await?;
     }
     Ok(true)
+}
+
+/// Starts a move, and returns its number. A forced one is complete at once.
+async fn set_target(
+    service: &Service,
+    cx: &Context,
+    members: &Membership,
+    to: SetTarget,
+    forced: bool,
+) -> Result<u64, Error> {
+    let (node, name) = (&service.node, &to.target.node);
+    let view = node.reader().ok_or_else(Error::busy)?;
+    let pass = Pass::start(node, view.applied()?.0.term);
+    let mut goals = reading(view, PartitionGoals::read).await??;
+    goals.retain(members);
+    if goals.drains(name) {
+        return Err(Error::conflict(format!(
+            "{name} is draining; `holdfast node resume {name}` ends that"
+        )));
+    }
+    let command = Command::SetTarget(to.clone());
+    let (audit, proposal) = if forced {
+        service.check(cx, &command)?;
+        let action =
+            format!("give {}/{} to {name} without its records", to.of.topic, to.of.partition);
+        (service.audit(cx, [action.into()]), Proposal::Reassign(Reassign { to, forced }))
+    } else {
+        (service.admit(cx, &command)?, Proposal::Command(command))
+    };
+    let result = store::propose_in(node, &pass, &proposal, cx.timeout_ms()).await;
+    audit.finish_command(&result);
+    move_number(result?.1)
 }
 
 /// Returns why a move from a supposedly lost owner must wait: the owner must be silent for as long

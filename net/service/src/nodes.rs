@@ -68,10 +68,10 @@ impl ClusterView {
         owned.filter(move |(owner, _)| owner.node == name && !self.live.contains(owner))
     }
 
-    /// Returns the volumes to abandon if the operator declares the node lost.
+    /// Returns the volumes to abandon if the operator declares the node lost, except any that another node has now.
     fn lost(&self, name: &str, is_lost: bool) -> BTreeSet<String> {
         self.unreachable_volumes(name)
-            .filter(|_| is_lost)
+            .filter(|(old, _)| is_lost && self.live.iter().all(|it| it.volume != old.volume))
             .map(|(owner, _)| owner.volume.to_string())
             .collect()
     }
@@ -155,7 +155,7 @@ impl ClusterView {
             let who = if self.is_live(name) { "an earlier disk of " } else { "" };
             return Some(format!(
                 "{who}{name} does not answer, so no node can copy the records of its {stranded} {}: bring it back, \
-                 or discard them with --lost if the disk is gone permanently",
+                 or start a new member on its directory `data`. Only if that is permanently lost, --lost abandons the records",
                 partitions(stranded)
             ));
         }

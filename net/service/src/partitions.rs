@@ -55,6 +55,9 @@ pub struct Partition {
     /// Present only with `here=true`; null if this node has no directory for it yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     here: Option<Option<Here>>,
+    /// Present and true only with `here=true`, if this node owns the partition but its directory has disappeared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -131,6 +134,7 @@ impl Partition {
             forced_at: row.forced_at,
             moving,
             here: None,
+            missing: None,
         }
     }
 }
@@ -158,6 +162,7 @@ impl Service {
             (Arc::clone(cx.client_or_member(Need::LocalRead)?), page_size(list.limit)?);
         let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
         let (me, data_dir) = (self.node.owner(), self.node.config().data_dir.clone());
+        let report = self.node.report();
         // This may read every assignment and many directories, so it runs on a blocking thread.
         let read = env::blocking(move || {
             let applied = view.applied()?.0.index.0;
@@ -165,9 +170,10 @@ impl Service {
             let rows = list.scan(&view, limit, |row| list.wants(row, &me) && may(row))?;
             let next =
                 rows.get(limit - 1).map(|row| format!("{}/{}", row.topic.name, row.partition));
-            let shown = |row| Partition {
-                here: list.here.then(|| Here::of(row, &me, &data_dir)),
-                ..Partition::of(row)
+            let shown = |row: &Assignment| {
+                let is_lost = list.here && report.has_lost(&row.stamp);
+                let here = list.here.then(|| Here::of(row, &me, &data_dir).filter(|_| !is_lost));
+                Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) }
             };
             Ok::<_, ReadError>(Partitions {
                 partitions: rows.iter().map(shown).collect(),

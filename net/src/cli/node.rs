@@ -2,6 +2,7 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::cluster::{POLL_TIMEOUT, until_done};
+use super::data::{ReadArgs, all_pages};
 use super::show::table;
 use super::{ClientArgs, Failure, note, print_line};
 use clap::{Args, Subcommand};
@@ -47,6 +48,9 @@ pub(super) enum NodeCommand {
     Resume {
         /// Name of the node
         name: String,
+        /// Also give up the records of its partitions that are missing or on an earlier disk, and recreate those here
+        #[arg(long)]
+        lost: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -98,12 +102,16 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
             )
             .await
         }
-        NodeCommand::Resume { name, client } => {
+        NodeCommand::Resume { name, lost, client } => {
             let path = format!("/v1/nodes/{}/resume?timeout_ms=10000", escape(&name));
             let (answer, _) = until_done(&client, &path).await?;
-            let said = answer.json();
+            let mut said = answer.json();
+            if lost {
+                said["recreated"] = recreate_lost(&client, &name).await?.into();
+            }
             print_line(&match (client.json, said["changed"] == true) {
                 (true, _) => said.to_string(),
+                _ if lost => format!("partitions recreated on {name}: {}", said["recreated"]),
                 (false, true) => format!(
                     "{name} can receive partitions again; run `holdfast node rebalance` to move some to it"
                 ),
@@ -112,6 +120,23 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
             Ok(())
         }
     }
+}
+
+/// Forces each partition of a node onto its current disk, which leaves intact ones alone. Returns how many have changed.
+async fn recreate_lost(client: &ClientArgs, name: &str) -> Result<u64, Failure> {
+    let path = format!("/v1/partitions?node={}", escape(name));
+    let (rows, _) = all_pages(client, &ReadArgs::NEWEST, &path, "partitions").await?;
+    let mut count = 0;
+    for row in rows.iter().filter(|row| row["node"] == name) {
+        let partition = format!("{}/{}", escape(&text(&row["topic"])), row["partition"]);
+        if let Some(target) = row["moving"]["node"].as_str().filter(|it| *it != name) {
+            note(&format!("{partition} is left alone, because it is moving to {target}"));
+            continue;
+        }
+        let path = format!("/v1/partitions/{partition}/move?to={}&lost=true", escape(name));
+        count += u64::from(until_done(client, &path).await?.0.json()["changed"] == true);
+    }
+    Ok(count)
 }
 
 /// Shows the plan at this path, and executes it after confirmation.
@@ -211,7 +236,9 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
         let state = match row["stranded"].as_u64().filter(|_| row["answers"] == true) {
             None | Some(0) => state.to_owned(),
             Some(count) => {
-                format!("disk lost (partitions: {count}); see `node drain --lost`")
+                format!(
+                    "disk lost (partitions: {count}); put its directory `data` back if it has survived"
+                )
             }
         };
         let numbers = ["partitions", "leaving", "coming"].map(|key| row[key].to_string());

@@ -64,8 +64,8 @@ pub(super) enum PartitionCommand {
         /// Name of the new owner
         #[arg(long, value_name = "NODE")]
         to: String,
-        /// The owner's disk is permanently lost: move the partition without its records, once the owner has been
-        /// unreachable for five seconds
+        /// The owner's copy is permanently lost: continue with any copy that the new owner has kept, or else without
+        /// records. The owner must report its copy missing, or be unreachable for five seconds
         #[arg(long)]
         lost: bool,
         #[command(flatten)]

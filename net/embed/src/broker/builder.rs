@@ -89,6 +89,21 @@ impl Builder {
         self
     }
 
+    /// The heartbeat interval and the shortest election timeout. The defaults are 50 and 150 milliseconds.
+    pub fn timing(mut self, heartbeat: Duration, election: Duration) -> Self {
+        let settings = &mut self.file.settings;
+        [settings.heartbeat_ms, settings.election_min_ms] =
+            [heartbeat, election].map(|it| Some(super::metadata::millis(it)));
+        settings.election_max_ms = None;
+        self
+    }
+
+    /// The node's name and data directory.
+    pub(super) fn home(&self) -> Result<(String, PathBuf), Error> {
+        let home = self.file.settings.name.clone().zip(self.file.settings.data_dir.clone());
+        home.ok_or_else(|| invalid("the configuration file must set name and data_dir"))
+    }
+
     /// How long a call may wait for the cluster. The default is 10 seconds, and a longer one than 5 minutes is shortened to that.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.file.settings.write_timeout_ms = Some(super::metadata::millis(timeout));

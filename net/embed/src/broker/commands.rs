@@ -3,7 +3,10 @@
 
 use super::metadata::millis;
 use super::{Link, Node, TopicId, TopicSettings};
-use crate::{Error, ErrorKind};
+use crate::Error;
+#[cfg(doc)]
+use crate::ErrorKind;
+use bytes::Bytes;
 use holdfast_fsm::records::{ResourceKind, Stamp};
 use holdfast_fsm::{DeleteTopic, View};
 use holdfast_host::clock;
@@ -11,12 +14,11 @@ use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::error::{Error as NodeError, Kind};
 use holdfast_node::store::{open_view, reading};
-use holdfast_service::leader::{Progress, Relay, Routed};
+use holdfast_service::keys::{Condition, Put};
 use holdfast_service::preconditions::Preconditions;
-use holdfast_service::{Context, Credentials, Need, Service};
+use holdfast_service::{Consistency, Context, Credentials, Need, Service};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Unless its error is [`Unknown`](ErrorKind::Unknown), a command that fails has had no effect.
@@ -37,7 +39,7 @@ impl Node {
             let state = reading(&open_view(&self.inner, true)?, View::held).await??;
             Ok((state, service.create_topic(&cx, body(new)?, b"", None).await?))
         };
-        let (state, created) = self.command("create a topic", create).await?;
+        let (state, created) = self.command(Some("create a topic"), create).await?;
         Ok(TopicId(Stamp {
             cluster: state.cluster,
             epoch: state.state_epoch,
@@ -58,7 +60,7 @@ impl Node {
         let alter = |service: Service, cx, _| async move {
             service.alter_topic(&cx, name.to_owned(), always, body(change), b"").await
         };
-        self.command("alter a topic", alter).await.map(drop)
+        self.command(Some("alter a topic"), alter).await.map(drop)
     }
 
     /// Deletes a topic. Each node then moves its partitions to the trash.
@@ -70,7 +72,7 @@ impl Node {
             let (name, incarnation) = (topic.name().to_owned(), Some(topic.incarnation()));
             service.delete_topic(&cx, DeleteTopic { name, incarnation }).await
         };
-        self.command("delete a topic", delete).await.map(drop)
+        self.command(Some("delete a topic"), delete).await.map(drop)
     }
 
     /// Links a child to a parent. `first` lists the first record to forward from each partition of the parent; `None`
@@ -92,7 +94,7 @@ impl Node {
         let attach = |service: Service, cx, _| async move {
             service.attach(&cx, child.name().to_owned(), body(link)?).await
         };
-        self.command("attach a topic", attach).await.map(drop).map_err(Error::idempotent)
+        self.command(Some("attach a topic"), attach).await.map(drop).map_err(Error::idempotent)
     }
 
     /// Removes a link.
@@ -103,64 +105,73 @@ impl Node {
         let detach = |service: Service, cx, _| async move {
             service.detach(&cx, link.child.name().to_owned(), Some(link.attachment())).await
         };
-        self.command("detach a topic", detach).await.map(drop)
+        self.command(Some("detach a topic"), detach).await.map(drop)
     }
 
-    /// Moves a partition of the topic that has this name to the node `to`, and waits until that node owns it.
+    /// The value of a key, including every write that was committed before the call.
     ///
     /// # Errors
-    /// [`Unknown`](ErrorKind::Unknown) if the move outlasts the timeout. It continues; repeat the call to wait longer.
-    pub async fn move_partition(&self, topic: &str, partition: u32, to: &str) -> Result<(), Error> {
-        // The names become a part of the request to the leader.
-        holdfast_fsm::rules::topic_name(topic)
-            .map_err(|why| Error::new(ErrorKind::Invalid, why))?;
-        holdfast_node::config::check_name("to", to)
-            .map_err(|why| Error::new(ErrorKind::Invalid, why))?;
-        let is_sent = &AtomicBool::new(false);
-        let start = |service: Service, cx: Context, within| async move {
-            is_sent.store(true, Ordering::Relaxed);
-            let path = format!(
-                "/v1/partitions/{topic}/{partition}/move?to={to}&timeout_ms={within}&passed=true"
-            );
-            let response = match service
-                .move_partition(&cx, &Relay(Some(path)), (topic, partition), to, false)
-                .await?
-            {
-                Routed::Local(progress) => return Ok(matches!(progress, Progress::Done(_))),
-                Routed::Relayed(response) => response,
-            };
-            let json = response.json();
-            let message =
-                json["message"].as_str().unwrap_or("the leader rejected the move").to_owned();
-            Err(match response.status.as_u16() {
-                200..300 => return Ok(json["done"] == true),
-                404 => NodeError::new(Kind::NotFound, "not_found", message),
-                409 => NodeError::conflict(message),
-                400 | 401 | 403 => NodeError::invalid(message),
-                _ => NodeError {
-                    may_commit: json["may_commit"].as_bool(),
-                    ..NodeError::unavailable(message)
-                },
-            })
+    /// No quorum confirmed the read in time.
+    pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
+        let get = |service: Service, cx, _| async move {
+            match service.get(&cx, key.as_bytes(), Consistency::Linearizable).await {
+                Err(why) if why.kind == Kind::NotFound => Ok(None),
+                found => Ok(Some(found?.value.value.value.into())),
+            }
         };
-        let pending = || {
-            Error::new(ErrorKind::Unknown, format!("{topic}/{partition} is still moving to {to}"))
-        };
-        // The leader may have started the move although its response was lost.
-        let is_done =
-            self.command("move a partition", start).await.map_err(|why| match why.kind() {
-                ErrorKind::Unavailable | ErrorKind::Stopped if is_sent.load(Ordering::Relaxed) => {
-                    Error::new(ErrorKind::Unknown, why)
-                }
-                _ => why,
-            });
-        is_done.and_then(|it| it.then_some(()).ok_or_else(pending)).map_err(Error::idempotent)
+        self.command(None, get).await
     }
 
-    /// `send` also gets the milliseconds that are left.
-    async fn command<T, F: Future<Output = Result<T, NodeError>>>(
+    /// Stores a value under a key.
+    ///
+    /// # Errors
+    /// [`Invalid`](ErrorKind::Invalid) if the key is reserved, or if the key or the value is too long.
+    pub async fn put(&self, key: &str, value: &[u8]) -> Result<(), Error> {
+        self.store(key, value, || Condition::None).await
+    }
+
+    /// Like [`Node::put`], if the key has the `expected` value. `None` expects it to be absent.
+    ///
+    /// # Errors
+    /// [`Conflict`](ErrorKind::Conflict) if it has another value.
+    pub async fn put_if(
         &self,
-        action: &str,
+        key: &str,
+        expected: Option<&[u8]>,
+        value: &[u8],
+    ) -> Result<(), Error> {
+        self.store(key, value, || Condition::Value(expected.map(Bytes::copy_from_slice))).await
+    }
+
+    async fn store(
+        &self,
+        key: &str,
+        value: &[u8],
+        condition: impl Fn() -> Condition,
+    ) -> Result<(), Error> {
+        let put = |service: Service, cx, _| {
+            let (key, value) = (key.to_owned(), Bytes::copy_from_slice(value));
+            let put = Put { key, value, condition: condition(), ttl_ms: None };
+            async move { service.put(&cx, put).await }
+        };
+        self.command(None, put).await.map(drop)
+    }
+
+    /// Deletes a key.
+    ///
+    /// # Errors
+    /// [`NotFound`](ErrorKind::NotFound) if it is absent.
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+        let delete = |service: Service, cx, _| async move {
+            service.delete(&cx, key.to_owned().into()).await
+        };
+        self.command(None, delete).await.map(drop)
+    }
+
+    /// `action` is for the audit log, which omits ordinary keys. `send` also gets the milliseconds that are left.
+    pub(super) async fn command<T, F: Future<Output = Result<T, NodeError>>>(
+        &self,
+        action: Option<&str>,
         send: impl Fn(Service, Context, u64) -> F,
     ) -> Result<T, Error> {
         let send = &send;
@@ -170,16 +181,17 @@ impl Node {
             let origin = Origin { address: None, is_local: true };
             let credentials = Credentials::new(PresentedCredentials::Token(secret), origin);
             let mut cx = service.authenticate(credentials, Need::Current, within).await?;
-            let audit = service.audit_request(&mut cx, format!("{action} for the embedded broker"));
+            let audit = action
+                .map(|it| service.audit_request(&mut cx, format!("{it} for the embedded broker")));
             let left = millis(clock::until(deadline));
             let mut result = send(service, cx.with_timeout(Some(left)), left).await;
             if let Err(why @ NodeError { kind: Kind::Internal, .. }) = &mut result {
                 why.may_commit = Some(true);
             }
-            audit.finish(
-                String::new(),
-                result.as_ref().map_or_else(|why| why.code, |_| "done").to_owned(),
-            );
+            if let Some(audit) = audit {
+                let outcome = result.as_ref().map_or_else(|why| why.code, |_| "done");
+                audit.finish(String::new(), outcome.to_owned());
+            }
             result
         };
         self.retry(attempt).await

@@ -117,6 +117,16 @@ impl Metadata {
         self.get(move |view| Ok(view.topic_policy(&name)?.value.map(Topic::new))).await
     }
 
+    /// The current id of a topic, unless this replica lacks that incarnation. A restore from a backup changes the ids, so
+    /// pass each stored id through this.
+    pub async fn resolve(&self, stored: &TopicId) -> Result<Option<TopicId>, Error> {
+        let (state, mut id) = (self.get(View::held).await?, stored.clone());
+        if id.0.epoch != state.state_epoch {
+            id.0.cluster = state.cluster;
+        }
+        Ok(self.topic(id.name()).await?.map(|it| it.id).filter(|it| *it == id))
+    }
+
     /// The next page of topics, sorted by name. The page after the last is empty.
     pub async fn topics(&self, after: Option<&str>) -> Result<Vec<Topic>, Error> {
         let after = after.map(str::to_owned);

@@ -50,13 +50,18 @@
 //! | take part in a move | [`Records`], [`Node::receive`] |
 //! | feed a linked topic | [`Partition::cursor`], [`Partition::advance`] |
 //! | drop the records of a deleted topic | [`Node::discard`] |
+//! | store small values | [`Node::get`], [`Node::put`], [`Node::put_if`], [`Node::delete`] |
+//! | change the members | [`Node::join`], [`Node::drain`], [`Node::remove`], [`Node::replace`] |
+//! | survive a disaster | [`Node::backup`], [`Builder::restore`], [`Builder::recover`], [`Builder::set_aside`] |
 //!
 //! The node also serves the HTTP API, so operators manage it with the `holdfast` command line.
 
+mod backup;
 mod builder;
 mod commands;
 mod metadata;
 mod node;
+mod operations;
 mod partition;
 
 pub use builder::Builder;
@@ -96,7 +101,7 @@ fn error(error: error::Error) -> Error {
 
 /// Converts the reason why the node failed to start or stopped.
 fn failure(kind: ErrorKind, error: NodeError) -> Error {
-    let new = Error::new(kind, &error);
+    let new = Error::new(kind, holdfast_host::internal::FrontEnd::for_broker(&error.to_string()));
     match error {
         NodeError::Disk { error, .. } => new.caused_by(error),
         NodeError::Stopped(cause) => new.caused_by(cause),

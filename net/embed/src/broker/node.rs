@@ -11,6 +11,7 @@ use holdfast_host::internal::spawn_critical;
 use holdfast_node::broker::{Copies, in_directory, kept};
 use holdfast_node::error::{Error as NodeError, Kind};
 use holdfast_node::node::Phase;
+use holdfast_node::node::report::missing_advice;
 use holdfast_node::startup::Running;
 use holdfast_node::store;
 use holdfast_server::Server;
@@ -197,16 +198,34 @@ impl Node {
         all.into_iter().map(Partition::new).filter(is_owned).collect()
     }
 
+    /// The partitions, such as `orders/0`, that this node owns but whose directories have disappeared. They accept no
+    /// records until the directory is back, or until [`Node::move_lost_partition`].
+    #[must_use]
+    pub fn missing(&self) -> Vec<String> {
+        self.inner.partition_alarms().missing
+    }
+
+    /// The directories in `data/topics` that the node neither serves nor removes, such as those that are newer than a
+    /// restored backup.
+    #[must_use]
+    pub fn quarantined(&self) -> Vec<String> {
+        self.inner.partition_alarms().quarantined
+    }
+
     /// One of [`Node::partitions`].
     ///
     /// # Errors
-    /// This node does not own it, or not yet.
+    /// This node does not own it, or not yet. [`ErrorKind::Storage`] if it is [missing](Node::missing).
     pub fn partition(&self, topic: &TopicId, number: u32) -> Result<Partition, Error> {
         let mut copies = self.copies.of(topic.name(), number).into_iter().map(Partition::new);
         copies.rfind(|it| it.topic() == topic && is_owned(it)).ok_or_else(|| {
             let (name, node) = (topic.name(), self.name());
             if self.inner.published().is_ending() {
                 return self.has_stopped();
+            }
+            let partition = format!("{name}/{number}");
+            if self.missing().contains(&partition) {
+                return Error::new(ErrorKind::Storage, missing_advice(&partition));
             }
             Error::new(
                 ErrorKind::Unavailable,

@@ -88,8 +88,8 @@ impl Partition {
         self.copy.read(read).await.map_err(error)
     }
 
-    /// The number of the next record that the child of a link needs from this partition. A cursor stays behind when the
-    /// partition moves, so the child then gets records again.
+    /// The number of the next record that the child of a link needs from this partition. The cursor moves with its
+    /// partition. The child may get those records again that were forwarded while the partition was paused.
     ///
     /// # Errors
     /// [`Kept`](crate::ErrorKind::Kept) if the guard cannot confirm that the link is the current one.

@@ -220,6 +220,45 @@ impl LocalCopy {
         self.with_cursor(link, advance).await?.then_some(()).ok_or_else(|| Error::conflict(why()))
     }
 
+    /// The current links that have a cursor here, each with its next record.
+    pub(super) async fn cursors(self: &Arc<Self>) -> Result<Vec<(Link, u64)>, Error> {
+        let copy = Arc::clone(self);
+        self.read(move |_| {
+            let mut all = Vec::new();
+            for link in copy.partitions.reconciler.metadata().children(&copy.stamp.topic)?.value {
+                match copy.partitions.plane().cursor(&copy.stamp, &link.child) {
+                    Ok(Some(it)) if it.cursor.attachment == link.stamp => {
+                        all.push((link, it.cursor.next))
+                    }
+                    // Without its cursor the child gets records again, but misses none.
+                    Ok(_) | Err(Keep::BadStamp(_)) => {}
+                    Err(why) => return Err(storage(why)),
+                }
+            }
+            Ok(all)
+        })
+        .await?
+    }
+
+    /// Stores one of the owner's [`LocalCopy::cursors`].
+    pub(super) async fn receive_cursor(
+        self: &Arc<Self>,
+        child: String,
+        attachment: u64,
+        next: u64,
+    ) -> Result<(), Error> {
+        let copy = Arc::clone(self);
+        self.read(move |_| {
+            let link = copy.partitions.reconciler.metadata().link(&child)?.value;
+            let link = link.filter(|it| it.stamp.incarnation == attachment);
+            let link =
+                link.ok_or_else(|| Error::unavailable(format!("the link of {child} has changed")))?;
+            let plane = copy.partitions.plane();
+            plane.receive_cursor(&copy.stamp, &link.child, &cursor(&link, next)).map_err(storage)
+        })
+        .await?
+    }
+
     async fn with_cursor<T: Send + 'static>(
         self: &Arc<Self>,
         link: &Link,

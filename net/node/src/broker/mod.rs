@@ -10,10 +10,9 @@ mod protocol;
 pub use copy::{KEPT, LocalCopy, State, kept};
 
 use crate::error::Error;
-use crate::node::copy::wanted;
-use crate::node::{Node, Partitions};
+use crate::node::Node;
+use crate::node::copy::placements;
 use holdfast_env as env;
-use holdfast_fsm::View;
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_host::clock;
 use holdfast_host::internal::{LogLimiter, spawn_critical};
@@ -32,8 +31,6 @@ const POLL: Duration = Duration::from_millis(25);
 /// A scan reads all placements of the node, so it is followed by a pause of this many times its duration, up to a limit.
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The number of placements read at a time.
-const PAGE: usize = 1000;
 
 /// The broker's part in moving a partition: how long a copy is, and how its records get to another node.
 ///
@@ -49,7 +46,7 @@ pub trait Records: Send + Sync + 'static {
 
     /// Sends a batch of records to the broker of another node, which passes it to `Node::receive`. Returns the result
     /// of that call. It runs on the async runtime while writes continue, and the directory may vanish meanwhile. The
-    /// future is dropped after a minute, or when the move is aborted.
+    /// future is dropped after a minute (15 seconds for an empty batch), or when the move is aborted.
     ///
     /// # Errors
     /// Any failure, even if the batch may have arrived. The node tries again.
@@ -62,7 +59,8 @@ pub trait Records: Send + Sync + 'static {
 pub struct Batch {
     /// The name of the receiving node.
     pub to: String,
-    /// Identifies the receiving copy and the first record. Pass it to `Node::receive` there. It is ASCII, without spaces.
+    /// Identifies the receiving copy and the first record, and may carry a cursor. Pass it to `Node::receive` there. It is
+    /// ASCII, without spaces.
     pub ticket: String,
     /// The directory of the sending copy.
     pub directory: PathBuf,
@@ -132,6 +130,7 @@ impl Copies {
         append: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<u64, Error> {
         let malformed = || Error::invalid("the ticket is malformed; pass it on unchanged");
+        let (ticket, cursor) = ticket.split_once('/').unwrap_or((ticket, ""));
         let (name, first) = ticket.rsplit_once(':').ok_or_else(malformed)?;
         let first = first.parse().map_err(|_| malformed())?;
         let mut parts = name.split(':');
@@ -140,6 +139,11 @@ impl Copies {
         let copy = copies.iter().find(|copy| copy_name(copy.stamp()) == name).ok_or_else(|| {
             Error::unavailable(format!("this node does not expect {topic}/{partition} yet"))
         })?;
+        if let [child, attachment, next] = cursor.split(':').collect::<Vec<_>>()[..] {
+            let (attachment, next) =
+                attachment.parse().ok().zip(next.parse().ok()).ok_or_else(malformed)?;
+            copy.receive_cursor(child.to_owned(), attachment, next).await?;
+        }
         let length = Arc::clone(&self.records);
         copy.receive(first, move |directory| length(directory), append).await
     }
@@ -180,8 +184,9 @@ impl<R: Records> Scanner<R> {
     /// Returns false if a copy cannot be used yet, usually because the node has not created its directory.
     async fn scan(&mut self) -> Result<bool, Error> {
         let (protocol, serves) = (Arc::clone(&self.protocol), self.serves);
-        let rows =
-            blocking(move || placements(&protocol.partitions, &protocol.view, serves)).await?;
+        let mut rows =
+            blocking(move || Ok(placements(&protocol.view, protocol.partitions.owner())?)).await?;
+        rows.retain(|stamp, _| serves(&stamp.topic.name));
         self.tasks.retain(|stamp, _| rows.contains_key(stamp));
         let mut is_complete = true;
         for (stamp, row) in rows {
@@ -196,7 +201,10 @@ impl<R: Records> Scanner<R> {
                     LocalCopy::open(&protocol.node, &protocol.partitions, copy, lease, state)
                         .map(Some)
                 }
-                Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => Ok(None),
+                // The node adopts or reports a directory with another stamp.
+                Err(
+                    PlaneError::Missing(_) | PlaneError::Closed(_) | PlaneError::Occupied { .. },
+                ) => Ok(None),
                 Err(why) => Err(storage(why)),
             };
             let opened = in_directory(&self.protocol.node, open).await.unwrap_or_else(|why| {
@@ -209,26 +217,6 @@ impl<R: Records> Scanner<R> {
             }
         }
         Ok(is_complete)
-    }
-}
-
-/// The copies that this node should have, with their placements.
-fn placements(
-    partitions: &Partitions,
-    view: &View,
-    serves: fn(&str) -> bool,
-) -> Result<BTreeMap<CopyStamp, Assignment>, Error> {
-    let (me, mut all, mut after) = (partitions.owner(), BTreeMap::new(), None::<(String, u32)>);
-    loop {
-        let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
-        let rows = view.assignments_of(me, from, PAGE)?.value;
-        for row in rows.iter().filter(|row| serves(&row.topic.name)) {
-            all.extend(wanted(row, me).map(|copy| (copy, row.clone())));
-        }
-        after = rows.last().map(|row| (row.topic.name.clone(), row.partition));
-        if after.is_none() {
-            return Ok(all);
-        }
     }
 }
 

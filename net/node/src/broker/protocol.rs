@@ -4,23 +4,25 @@
 //!
 //! 1. A copy starts paused. It opens only if the state after a read barrier shows that this node owns it, and no move.
 //! 2. During a move, the owner sends its records while it continues to accept writes.
-//! 3. It pauses, waits for the writes in progress, and sends the rest.
+//! 3. It pauses, waits for the writes in progress, and sends the rest with its cursors.
 //! 4. It proposes to complete the move, once the target reports a durable copy of the same length.
 //! 5. After that proposal, only step 1 can open the copy again. A completion names its move, so it has no effect after
-//!    an abort.
+//!    an abort. A restarted owner may have proposed one, so it aborts a move that keeps failing.
 //! 6. Once the partition has a newer placement, the old copy's length is recorded. The guard compares the two lengths
 //!    before it permits the removal.
 
 use super::copy::{LocalCopy, State};
 use super::{Batch, Listing, Records, blocking, copy_name, in_directory, storage};
-use crate::error::Error;
+use crate::error::{Error, Kind};
 use crate::node::copy::wanted;
 use crate::node::{Node, Partitions, Published};
 use crate::store;
-use holdfast_controller::moves::complete;
+use holdfast_controller::moves::{abort, complete};
 use holdfast_env::{self as env, Interrupted};
+use holdfast_fsm::command::kind;
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_fsm::{Answer, View};
+use holdfast_host::clock;
 use holdfast_host::internal::{LogLimiter, spawn_critical};
 use holdfast_partitions::plane::PlaneError;
 use std::collections::BTreeSet;
@@ -37,6 +39,8 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT_MS: Option<u64> = Some(2_000);
 /// The timeout of one batch.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// A paused owner aborts a move that fails after this long. It is also the timeout of an empty batch.
+const ABORT_AFTER: Duration = Duration::from_secs(15);
 /// The interval at which the directories are searched for old copies.
 const CLOSE_EVERY: Duration = Duration::from_secs(10);
 /// How often the owner sends its new records before it pauses. Each round shortens the pause.
@@ -86,7 +90,7 @@ impl<R: Records> Protocol<R> {
 
     /// Brings a copy into the state that its placement asks for, and then waits forever. It may be cancelled anywhere.
     async fn follow(&self, copy: &Arc<LocalCopy>, row: &Assignment) {
-        let mut pause = RETRY;
+        let (mut pause, mut paused_since) = (RETRY, clock::instant());
         loop {
             let (what, result) = match &row.target {
                 _ if row.stamp != copy.stamp().placed => break,
@@ -98,10 +102,29 @@ impl<R: Records> Protocol<R> {
             if pause == RETRY_MAX {
                 self.report(&format!("cannot {what} {}", row.stamp.name), &why);
             }
+            if copy.state().is_writable() {
+                paused_since = clock::instant();
+            } else if why.kind != Kind::Conflict && clock::since(paused_since) >= ABORT_AFTER {
+                self.give_up(row).await;
+            }
             env::sleep(pause).await;
             pause = RETRY_MAX.min(2 * pause);
         }
         pending().await
+    }
+
+    /// Aborts the move of a paused copy, so that it can accept writes again.
+    async fn give_up(&self, row: &Assignment) {
+        let Some(target) = &row.target else { return };
+        let what = format!("the failing move of {} to {}", row.stamp.name, target.owner.node);
+        if self.log.is_due(&what, "") {
+            tracing::warn!("aborting {what}, which blocks its writes");
+        }
+        if let Err(why) =
+            store::propose(&self.node, &abort(row, target.stamp.incarnation), CALL_TIMEOUT_MS).await
+        {
+            self.report(&format!("cannot abort {what}"), &why);
+        }
     }
 
     async fn set(&self, copy: &LocalCopy, state: State) {
@@ -143,12 +166,12 @@ impl<R: Records> Protocol<R> {
             records: 0..0,
         };
         // The empty batch asks how many records the target has from earlier attempts.
-        batch.records.start = self.send(&mut batch, &destination).await?;
+        batch.records.start = self.send(&mut batch, &destination, "").await?;
         for _ in 0..OPEN_ROUNDS {
             self.send_rest(copy, &mut batch, &destination).await?;
         }
         self.set(copy, State::Paused).await;
-        let sent = self.send_rest(copy, &mut batch, &destination).await;
+        let sent = self.send_last(copy, &mut batch, &destination).await;
         // No completion was proposed since the copy was opened, so it need not wait for a target that has failed.
         if sent.is_err() && was_writable {
             self.set(copy, State::Leaving).await;
@@ -158,6 +181,24 @@ impl<R: Records> Protocol<R> {
             Answer::MoveCompleted { .. } => Ok(()),
             _ => Err(Error::conflict("the move has ended")),
         }
+    }
+
+    /// Step 3. Each cursor travels in the ticket of an empty batch, which older builds would reject.
+    async fn send_last(
+        &self,
+        copy: &Arc<LocalCopy>,
+        batch: &mut Batch,
+        destination: &CopyStamp,
+    ) -> Result<u64, Error> {
+        let length = self.send_rest(copy, batch, destination).await?;
+        if self.node.levels().iter().any(|it| it.name == batch.to && it.newest() >= kind::REASSIGN)
+        {
+            for (link, next) in copy.cursors().await? {
+                let cursor = format!("/{}:{}:{next}", link.child.name, link.stamp.incarnation);
+                self.send(batch, destination, &cursor).await?;
+            }
+        }
+        Ok(length)
     }
 
     /// Sends batches until the target has the records that the copy has now. Returns their number.
@@ -172,15 +213,16 @@ impl<R: Records> Protocol<R> {
             copy.read(move |directory| records.length(directory)).await?.map_err(storage)?;
         batch.records.end = length;
         while batch.records.start < length {
-            let (first, received) = (batch.records.start, self.send(batch, destination).await?);
+            let (first, received) = (batch.records.start, self.send(batch, destination, "").await?);
             if received <= first {
                 return Err(storage(format!("{} has not stored record {first}", batch.to)));
             }
             batch.records.start = received;
         }
         if batch.records.start > length {
-            return Err(storage(format!(
-                "{} reports {} records, but this copy has only {length}; abort the move, and check the broker's lengths",
+            return Err(Error::conflict(format!(
+                "{} reports {} records, but this copy has only {length}; that may be the only copy of the rest, so \
+                 save its directory before you abort the move",
                 batch.to, batch.records.start
             )));
         }
@@ -188,15 +230,21 @@ impl<R: Records> Protocol<R> {
     }
 
     /// Sends one batch, and returns the length of the target's copy.
-    async fn send(&self, batch: &mut Batch, destination: &CopyStamp) -> Result<u64, Error> {
-        batch.ticket = format!("{}:{}", copy_name(destination), batch.records.start);
+    async fn send(
+        &self,
+        batch: &mut Batch,
+        destination: &CopyStamp,
+        cursor: &str,
+    ) -> Result<u64, Error> {
+        batch.ticket = format!("{}:{}{cursor}", copy_name(destination), batch.records.start);
         let batch = &*batch;
         let send = pin!(async { self.records.send(batch).await });
-        let why = match env::timeout(SEND_TIMEOUT, env::catch_panic(send)).await {
+        let limit = if batch.records.is_empty() { ABORT_AFTER } else { SEND_TIMEOUT };
+        let why = match env::timeout(limit, env::catch_panic(send)).await {
             Ok(Ok(Ok(length))) => return Ok(length),
             Ok(Ok(Err(why))) => why.to_string(),
             Ok(Err(panic)) => Interrupted::Panicked(panic).to_string(),
-            Err(_) => format!("no response within {SEND_TIMEOUT:?}"),
+            Err(_) => format!("no response within {limit:?}"),
         };
         Err(Error::unavailable(format!("sending records to {} failed: {why}", batch.to)))
     }

@@ -2,15 +2,18 @@
 
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
+use holdfast_fsm::{ReadError, View};
 use holdfast_log::{Disk, whole};
+pub(crate) use holdfast_partitions::plane::CLOSED_FILE as CLOSED;
 use holdfast_partitions::plane::Place;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
 /// The node's own file in every such directory.
 const STAMP: &str = "stamp";
-/// The file in which a broker stores a copy's record count once it has stopped writing to it.
-pub(crate) const CLOSED: &str = "closed";
+/// The number of placements read at a time.
+const PAGE: usize = 1000;
 /// Digits of the largest number, and a line end.
 const CLOSED_MAX: u64 = 21;
 
@@ -25,6 +28,25 @@ pub fn wanted<'a>(row: &'a Assignment, me: &'a Owner) -> impl Iterator<Item = Co
         partition: row.partition,
         placed: placed.clone(),
     })
+}
+
+/// All copies that `me` should have, with their placements.
+pub(crate) fn placements(
+    view: &View,
+    me: &Owner,
+) -> Result<BTreeMap<CopyStamp, Assignment>, ReadError> {
+    let (mut all, mut after) = (BTreeMap::new(), None::<(String, u32)>);
+    loop {
+        let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
+        let rows = view.assignments_of(me, from, PAGE)?.value;
+        for row in &rows {
+            all.extend(wanted(row, me).map(|copy| (copy, row.clone())));
+        }
+        after = rows.last().map(|row| (row.topic.name.clone(), row.partition));
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
 }
 
 /// True if the directory of a copy, below this data directory, holds its stamp and nothing else.

@@ -62,7 +62,7 @@ pub struct Level {
 
 impl Level {
     /// A member with an unknown build is assumed to run the first release.
-    fn newest(&self) -> u16 {
+    pub(crate) fn newest(&self) -> u16 {
         self.runs.as_ref().map_or(TYPE_OF_FIRST_RELEASE, |(_, newest)| *newest)
     }
 

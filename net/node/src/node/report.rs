@@ -1,7 +1,9 @@
 //! The partition reconciler's latest results, for status and metrics.
 
 use holdfast_fsm::guard::Keep;
+use holdfast_fsm::records::Stamp;
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The maximum number of retained copies that are listed individually.
 pub(crate) const LISTED: usize = 100;
@@ -41,6 +43,8 @@ pub struct Report {
     pub(crate) trouble: Option<String>,
     /// Copies that are assigned to this node but not created yet.
     pub missing: u64,
+    /// The placements that this node owns, but whose directories have disappeared.
+    pub(crate) lost: BTreeSet<Stamp>,
     /// Copies that are in use.
     pub live: usize,
     /// Copies that went to the trash since the start.
@@ -51,7 +55,42 @@ pub struct Report {
     pub kept: Vec<Kept>,
 }
 
+/// The partitions of a node that need an operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionAlarms {
+    /// The partitions whose directories have disappeared, such as `orders/0`.
+    pub missing: Vec<String>,
+    /// The names of the quarantined directories.
+    pub quarantined: Vec<String>,
+}
+
+impl super::Node {
+    #[doc(hidden)]
+    pub fn partition_alarms(&self) -> PartitionAlarms {
+        let report = self.report();
+        let quarantined = report.kept.iter().filter(|it| it.quarantined);
+        PartitionAlarms {
+            missing: report.lost.iter().map(|it| it.name.clone()).collect(),
+            quarantined: quarantined.map(|it| it.place.clone()).collect(),
+        }
+    }
+}
+
+/// What an operator can do about the missing directory of a partition, such as `orders/0`.
+pub fn missing_advice(partition: &str) -> String {
+    format!(
+        "the directory of {partition} is missing, so it accepts no records. Put it back into data/topics. If it is \
+         permanently lost, `holdfast partition move {partition} --to NODE --lost` continues with any copy that NODE has \
+         kept, or else without records; `holdfast health` names the quarantined copies"
+    )
+}
+
 impl Report {
+    /// True if this node owns the placement, but its directory has disappeared.
+    pub fn has_lost(&self, placed: &Stamp) -> bool {
+        self.lost.contains(placed)
+    }
+
     /// Returns the number of retained copies that need an operator.
     pub fn quarantined(&self) -> usize {
         self.kept.iter().filter(|kept| kept.quarantined).count()

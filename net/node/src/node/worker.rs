@@ -10,10 +10,11 @@
 //! placements or topics change, and at least every ten seconds. It is repeated sooner if
 //! the leader's confirmation for a copy failed for a transient reason.
 
-use super::copy::{closed_length, wanted};
+use super::copy::{closed_length, placements};
+use super::owners::{Presence, presence};
 use super::partitions::Partitions;
 use super::periodic::Periodic;
-use super::report::{Kept, Report};
+use super::report::{Kept, Report, missing_advice};
 use crate::node::{Node, Phase};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
@@ -25,13 +26,14 @@ use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_host::clock;
 use holdfast_log::RealDisk;
 use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus};
-use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler};
+use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler, Shortfall, Wanted};
+use holdfast_partitions::metadata::Placement;
 use holdfast_partitions::plane::{PartitionStorage, Place, PlaneError, Volume};
-use holdfast_partitions::stamp::Owner;
-use std::collections::BTreeSet;
+use holdfast_partitions::stamp::{CopyStamp, Owner};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The interval at which the task checks whether a pass is due.
@@ -55,8 +57,8 @@ const MAX_BACKOFF: Micros = 10_000_000;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of queries to the leader in one pass.
 const QUERIES_PER_PASS: usize = 64;
-/// The number of placements read at a time.
-const PAGE: usize = 1000;
+/// An owner that has not responded is not asked again for this long, in microseconds.
+const ASK_AGAIN_AFTER: Micros = 5_000_000;
 
 /// The reconciler of a real node.
 pub(crate) type NodeReconciler = Reconciler<RealDisk, View, NodeHost>;
@@ -87,8 +89,14 @@ impl Worker {
         warn_of_copy_on_write(&node);
         let volume = plane.volume();
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
-        let trashed = AtomicU64::new(0);
-        let host = NodeHost { node: Arc::clone(&node), runtime, stop: Arc::clone(&stop), trashed };
+        let (trashed, unreachable) = Default::default();
+        let host = NodeHost {
+            node: Arc::clone(&node),
+            runtime,
+            stop: Arc::clone(&stop),
+            trashed,
+            unreachable,
+        };
         let reconciler = Arc::new(Reconciler::new(plane, view, host));
         let partitions = Partitions { reconciler: Arc::clone(&reconciler), me: me.clone() };
         let mut passes = Passes {
@@ -133,6 +141,8 @@ pub(crate) struct NodeHost {
     stop: Arc<AtomicBool>,
     /// Copies that went to the trash since the start.
     trashed: AtomicU64,
+    /// When each owner last failed to respond.
+    unreachable: Mutex<BTreeMap<Owner, Micros>>,
 }
 
 impl NodeHost {
@@ -179,6 +189,33 @@ impl Host for NodeHost {
         closed_length(self.data_dir(), place)
     }
 
+    fn check_redundant(&self, copy: &CopyStamp, row: &Placement, epoch: u64) -> Result<(), Keep> {
+        if self.length(&Place::of(copy)) == Some(0) {
+            return Ok(());
+        }
+        // Its move may have been completed in the history that a restore has lost.
+        if copy.placed.epoch != epoch {
+            return Err(Keep::OtherEpoch { found: copy.placed.epoch, mine: epoch });
+        }
+        if let Some(at) = row.forced_at.filter(|at| *at > copy.placed.incarnation) {
+            return Err(Keep::Forced { at });
+        }
+        let unreachable = || self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
+        unreachable().retain(|_, at| clock::now() < *at + ASK_AGAIN_AFTER);
+        if !unreachable().contains_key(&row.owner) {
+            let theirs =
+                CopyStamp { volume: row.owner.volume, placed: row.stamp.clone(), ..copy.clone() };
+            match self.runtime.block_on(presence(&self.node, &row.owner, &theirs)) {
+                Presence::Present => return Ok(()),
+                Presence::Unreachable => {
+                    unreachable().insert(row.owner.clone(), clock::now());
+                }
+                Presence::Missing | Presence::Unknown => {}
+            }
+        }
+        Err(Keep::NoOwner)
+    }
+
     fn failed(&self, what: &str, why: &Keep) {
         tracing::error!("{what} stays: {why}");
     }
@@ -203,7 +240,7 @@ impl Host for NodeHost {
             }
             Event::PutBack(place) => {
                 self.count("put_back");
-                tracing::warn!("put {place} back from the trash: it is live again");
+                tracing::warn!("{place} is live again, with the records that it had");
             }
             Event::Reaped(place) => {
                 self.count("reaped");
@@ -274,15 +311,6 @@ impl PassFailure {
             }
         }
     }
-}
-
-/// The result of creating missing copies.
-#[derive(Default)]
-struct CreateResult {
-    /// The number of copies that are still missing.
-    missing: u64,
-    /// The first error, if any.
-    failed: Option<PlaneError>,
 }
 
 impl From<PassError> for PassFailure {
@@ -378,6 +406,8 @@ impl Passes {
     fn sweep_if_ready(&mut self) -> Result<bool, PassFailure> {
         let can_sweep = self.reconciler.metadata().trust()? == Trust::Walked && self.ready();
         if can_sweep {
+            // Otherwise the sweep would report every copy of a restored cluster as quarantined.
+            self.provide(0)?;
             self.sweep()?;
         }
         Ok(can_sweep)
@@ -394,7 +424,7 @@ impl Passes {
         if self.complete.as_ref().is_some_and(done) {
             return Ok(());
         }
-        let CreateResult { missing, failed } = self.create_missing()?;
+        let Shortfall { pending: missing, failed, .. } = self.provide(CREATES_PER_PASS)?;
         self.report.missing = missing;
         let sweep_started = clock::now();
         // Sweep even if creation failed, because removing copies may free the space that it needs.
@@ -410,34 +440,25 @@ impl Passes {
         Ok(())
     }
 
-    /// Creates missing copies, but only a limited number, so that many new partitions do not delay
-    /// the sweep. The partition storage locks the names itself.
-    fn create_missing(&self) -> Result<CreateResult, PassFailure> {
-        let found = self.reconciler.plane().list()?;
-        let existing: BTreeSet<Place> = found.into_iter().map(|found| found.place).collect();
-        let mut after: Option<(String, u32)> = None;
-        let (mut left, mut result) = (CREATES_PER_PASS, CreateResult::default());
-        loop {
-            let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
-            let rows = self.reconciler.metadata().assignments_of(&self.me, from, PAGE)?.value;
-            for copy in rows.iter().flat_map(|row| wanted(row, &self.me)) {
-                if existing.contains(&Place::of(&copy)) {
-                    continue;
-                }
-                if left == 0 || result.failed.is_some() || self.reconciler.host().stopping() {
-                    result.missing += 1;
-                    continue;
-                }
-                left -= 1;
-                if let Err(error) = self.reconciler.make(&copy) {
-                    (result.missing, result.failed) = (result.missing + 1, Some(error));
-                }
-            }
-            after = rows.last().map(|row| (row.topic.name.clone(), row.partition));
-            if after.is_none() {
-                return Ok(result);
-            }
+    /// Adopts existing copies, creates up to `creates` new ones, and reports those that have disappeared.
+    fn provide(&mut self, creates: usize) -> Result<Shortfall, PassFailure> {
+        let view = self.reconciler.metadata();
+        // The pages are not one snapshot, so they are complete only up to this entry.
+        let applied = view.applied()?.0.index.0;
+        let wanted = placements(view, &self.me)?.into_iter().map(|(copy, row)| Wanted {
+            length: (row.stamp == copy.placed).then_some(row.length),
+            copy,
+        });
+        let (due, later): (Vec<_>, Vec<_>) =
+            wanted.partition(|it| it.copy.placed.incarnation <= applied);
+        let mut result = self.reconciler.provide(due, creates)?;
+        result.pending += later.len() as u64;
+        let lost = BTreeSet::from_iter(result.lost.drain(..).map(|copy| copy.placed));
+        for placed in lost.difference(&self.report.lost) {
+            tracing::error!("{}", missing_advice(&placed.name));
         }
+        self.report.lost = lost;
+        Ok(result)
     }
 
     /// Sweeps the copies and updates the report.

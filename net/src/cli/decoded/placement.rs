@@ -2,7 +2,7 @@
 
 use super::{command_text, fields, opened, topics};
 use holdfast_fsm::Command;
-use holdfast_fsm::assign::AssignToMember;
+use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{Envelope, kind};
@@ -24,6 +24,14 @@ pub(super) fn decoded(bytes: &[u8]) -> Option<(String, Value)> {
                 "assign_to_member",
                 fields,
             )
+        }
+        kind::REASSIGN => {
+            let Reassign { to, forced } = Reassign::open(&envelope).ok()?;
+            let start = Command::SetTarget(to);
+            let mut fields = fields(&start);
+            fields["forced"] = forced.into();
+            let how = if forced { "without its records" } else { "on the same volume" };
+            (format!("{}, completed at once {how}", command_text(&start)), "reassign", fields)
         }
         kind::CREATE_CHILD => {
             let (ticket, command) = CreateChild::open(&envelope).ok()?;

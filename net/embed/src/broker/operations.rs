@@ -1,0 +1,181 @@
+//! Changes of members and of partition owners.
+
+use super::Node;
+use crate::{Error, ErrorKind};
+use holdfast_host::MembershipRequest;
+use holdfast_node::client::escape;
+use holdfast_node::error::{Error as NodeError, Kind};
+use holdfast_service::leader::{Progress, Relay, Routed};
+use holdfast_service::{Context, Service};
+use serde::Serialize;
+use serde_json::json;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Each of these waits until its change is complete, and is safe to repeat. If the change outlasts the timeout, the error
+/// is [`Unknown`](ErrorKind::Unknown) and says what it waits for. Repeat the call to wait longer.
+#[allow(clippy::missing_errors_doc, reason = "they are the same for all methods")]
+impl Node {
+    /// Moves a partition of the topic that has this name to the node `to`, with its records.
+    pub async fn move_partition(&self, topic: &str, partition: u32, to: &str) -> Result<(), Error> {
+        self.change_owner((topic, partition), to, false).await
+    }
+
+    /// **Gives up the records** of a partition whose owner is unreachable or reports its directory missing. The node
+    /// `to`, which may be that owner, continues with any copy that it has kept, or else with an empty one.
+    pub async fn move_lost_partition(
+        &self,
+        topic: &str,
+        partition: u32,
+        to: &str,
+    ) -> Result<(), Error> {
+        self.change_owner((topic, partition), to, true).await
+    }
+
+    async fn change_owner(&self, of: (&str, u32), to: &str, lost: bool) -> Result<(), Error> {
+        holdfast_fsm::rules::topic_name(of.0).map_err(|why| Error::new(ErrorKind::Invalid, why))?;
+        let path = format!("/v1/partitions/{}/{}/move?to={}&lost={lost}&", of.0, of.1, name(to)?);
+        let send = |it: Service, cx, relay| async move {
+            it.move_partition(&cx, &relay, of, to, lost).await
+        };
+        self.on_leader("move a partition", &path, send).await
+    }
+
+    /// Aborts the move of a partition. The target keeps its copy until the owner has confirmed that it still has its own.
+    pub async fn abort_move(&self, topic: &str, partition: u32) -> Result<(), Error> {
+        let send =
+            |it: Service, cx, _| async move { it.abort_move(&cx, (topic, partition), None).await };
+        self.command(Some("abort a move"), send).await.map(drop).map_err(Error::idempotent)
+    }
+
+    /// Moves all partitions off a node. It gets no new ones until [`Node::resume`].
+    pub async fn drain(&self, node: &str) -> Result<(), Error> {
+        let send = |it: Service, cx, relay| async move { it.drain(&cx, &relay, node, false).await };
+        self.on_leader("drain a node", &format!("/v1/nodes/{}/drain?", name(node)?), send).await
+    }
+
+    /// Lets a drained node get partitions again.
+    pub async fn resume(&self, node: &str) -> Result<(), Error> {
+        let send = |it: Service, cx, relay| async move {
+            Ok(match it.resume(&cx, &relay, node).await? {
+                Routed::Local(done) => Routed::Local(Progress::<_>::Done(done)),
+                Routed::Relayed(response) => Routed::Relayed(response),
+            })
+        };
+        self.on_leader("resume a node", &format!("/v1/nodes/{}/resume?", name(node)?), send).await
+    }
+
+    /// Spreads the partitions evenly.
+    pub async fn rebalance(&self) -> Result<(), Error> {
+        let send = |it: Service, cx, relay| async move { it.rebalance(&cx, &relay).await };
+        self.on_leader("rebalance", "/v1/rebalance?", send).await
+    }
+
+    /// Adds a node that runs without Raft state as a voter.
+    pub async fn join(&self, node: &str) -> Result<(), Error> {
+        self.change_member(
+            node,
+            "join?",
+            MembershipRequest::Join { name: node.to_owned(), votes: true },
+        )
+        .await
+    }
+
+    /// Removes a running member. It remains the owner of its partitions, so [drain](Node::drain) it first.
+    pub async fn remove(&self, node: &str) -> Result<(), Error> {
+        self.change_member(
+            node,
+            "leave?",
+            MembershipRequest::Leave { name: node.to_owned(), lost: false },
+        )
+        .await
+    }
+
+    /// Removes a dead member. Its partitions wait for a node that has its directory `data`.
+    pub async fn forget(&self, node: &str) -> Result<(), Error> {
+        self.change_member(
+            node,
+            "forget?",
+            MembershipRequest::Leave { name: node.to_owned(), lost: true },
+        )
+        .await
+    }
+
+    /// Replaces a dead member by the node `with`, which may have the same name. If that node has the member's directory
+    /// `data`, it serves those partitions.
+    pub async fn replace(&self, node: &str, with: &str) -> Result<(), Error> {
+        let request = MembershipRequest::Replace { name: node.to_owned(), by: with.to_owned() };
+        self.change_member(node, &format!("replace?with={}&", name(with)?), request).await
+    }
+
+    async fn change_member(
+        &self,
+        node: &str,
+        verb: &str,
+        request: MembershipRequest,
+    ) -> Result<(), Error> {
+        let (path, request) = (format!("/v1/members/{}/{verb}", name(node)?), &request);
+        let send = |it: Service, cx, relay| async move {
+            it.change_member(&cx, &relay, node, Some(request.clone())).await
+        };
+        self.on_leader("change a member", &path, send).await
+    }
+
+    /// `path` requests the same change from the leader, and ends with `?` or `&`.
+    async fn on_leader<T: Serialize, W: Serialize, F>(
+        &self,
+        action: &str,
+        path: &str,
+        send: impl Fn(Service, Context, Relay) -> F,
+    ) -> Result<(), Error>
+    where
+        F: Future<Output = Result<Routed<Progress<T, W>>, NodeError>>,
+    {
+        let (is_sent, send) = (&AtomicBool::new(false), &send);
+        let attempt = |service, cx, within| async move {
+            is_sent.store(true, Ordering::Relaxed);
+            let relay = Relay(Some(format!("{path}timeout_ms={within}&passed=true")));
+            let response = match send(service, cx, relay).await? {
+                Routed::Local(Progress::Done(done)) => return Ok(json!(done)),
+                Routed::Local(Progress::Pending(why)) => return Ok(json!(why)),
+                Routed::Relayed(response) => response,
+            };
+            let json = response.json();
+            let message =
+                json["message"].as_str().unwrap_or("the leader rejected the request").to_owned();
+            Err(match response.status.as_u16() {
+                200..300 => return Ok(json),
+                404 => NodeError::new(Kind::NotFound, "not_found", message),
+                409 => NodeError::conflict(message),
+                400 | 401 | 403 => NodeError::invalid(message),
+                _ => NodeError {
+                    may_commit: json["may_commit"].as_bool(),
+                    ..NodeError::unavailable(message)
+                },
+            })
+        };
+        let error = match self.command(Some(action), attempt).await {
+            Ok(json) if json["unknown_member"] == true => {
+                Error::new(ErrorKind::NotFound, "no member has this name")
+            }
+            Ok(json) if json["done"] == true => return Ok(()),
+            Ok(json) => {
+                Error::new(ErrorKind::Unknown, json["waits_for"].as_str().unwrap_or(action))
+            }
+            // The leader may have started the change although its response was lost.
+            Err(why)
+                if is_sent.load(Ordering::Relaxed)
+                    && matches!(why.kind(), ErrorKind::Unavailable | ErrorKind::Stopped) =>
+            {
+                Error::new(ErrorKind::Unknown, why)
+            }
+            Err(why) => why,
+        };
+        Err(error.idempotent())
+    }
+}
+
+/// The name of a node, as a part of a URL.
+fn name(node: &str) -> Result<String, Error> {
+    let checked = holdfast_node::config::check_name("node", node);
+    checked.map(|_| escape(node)).map_err(|why| Error::new(ErrorKind::Invalid, why))
+}
