@@ -6,8 +6,9 @@ use crate::clients::broker::{RECORDS, directory, length, machine_of, number};
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
-use holdfast_fsm::records::{Assignment, Stamp};
+use holdfast_fsm::records::{Assignment, CopyStamp, Stamp};
 use holdfast_log::Disk;
+use holdfast_node::node::copy::wanted;
 use holdfast_partitions::guard::Claim;
 use holdfast_partitions::plane::Place;
 use holdfast_sim::model::{Model, Resource};
@@ -53,6 +54,19 @@ pub(crate) fn holds(model: &Model, claim: &Claim) -> bool {
     }
 }
 
+/// True if a forced move has given up the records that would make this copy redundant.
+pub(crate) fn was_abandoned(model: &Model, copy: &CopyStamp) -> bool {
+    model.assignments().iter().any(|row| {
+        (row.topic.incarnation, row.partition) == (copy.topic.incarnation, copy.partition)
+            && row.forced_at > Some(copy.placed.incarnation)
+    })
+}
+
+/// The part of a directory's name that all copies of its partition share.
+pub(crate) fn partition_of(name: &str) -> &str {
+    name.split_once("-m").map_or(name, |(partition, _)| partition)
+}
+
 /// The names in `data/topics` or `data/trash`.
 pub(crate) fn names(machine: &Machine, area: &str) -> Vec<String> {
     machine.disk().list(&format!("{DATA_DIR}/data/{area}")).unwrap_or_default()
@@ -60,10 +74,11 @@ pub(crate) fn names(machine: &Machine, area: &str) -> Vec<String> {
 
 /// Checks the directories of all members again and again.
 pub(crate) async fn audit(world: Rc<World>) {
-    let (mut trash, mut previous) = (BTreeMap::new(), 0);
+    let (mut trash, mut last_copies, mut previous) = (BTreeMap::new(), BTreeMap::new(), 0);
     while !world.ledger.borrow().is_closed {
         let rows = world.ledger.borrow().metadata.latest().assignments();
         world.check("no-data-loss", rows.iter().try_for_each(|row| has_records(&world, row)));
+        world.check("no-data-loss", keeps_last_copies(&world, &rows, &mut last_copies));
         for machine in members(&world) {
             let seen = trash.entry((machine.number, machine.generation.get())).or_default();
             let of = |why| format!("{} {why}", machine.name);
@@ -85,6 +100,29 @@ fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
     let acknowledged = world.records.borrow().get(&partition).copied();
     let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
     ensure!(found >= acknowledged, "{found:?} of {acknowledged:?} records are left of {row:?}");
+    Ok(())
+}
+
+/// A move's target has the last copy once the owner's volume is destroyed. Until the topic is deleted or the target takes
+/// over, that directory never goes to the trash. `known` maps such directories to their topics.
+fn keeps_last_copies(
+    world: &World,
+    rows: &[Assignment],
+    known: &mut BTreeMap<String, Stamp>,
+) -> Result<(), String> {
+    for row in rows {
+        let name = |owner| wanted(row, owner).map(|it| Place::of(&it).to_string());
+        name(&row.owner).for_each(|it| drop(known.remove(&it)));
+        if let Some(to) = row.target.as_ref().filter(|_| machine_of(world, &row.owner).is_none())
+            && directory(world, row, &to.owner).and_then(|it| number(&it, RECORDS)) > Some(0)
+        {
+            known.extend(name(&to.owner).map(|it| (it, row.topic.clone())));
+        }
+    }
+    known.retain(|_, topic| rows.iter().any(|row| row.topic == *topic));
+    let trashed =
+        members(world).flat_map(|it| names(it, "trash")).find(|it| known.contains_key(it));
+    ensure!(trashed.is_none(), "the last copy {trashed:?} is in the trash");
     Ok(())
 }
 
@@ -112,7 +150,10 @@ fn keeps_trash(
     trash.retain(|it| !it.ends_with("reason") || has_notes && it.starts_with("note"));
     for (name, since) in seen.extract_if(.., |name, _| !trash.contains(name)) {
         let is_due = world.now() >= since + KEPT_FOR || !has_notes && name.starts_with("note");
-        ensure!(is_due || names(machine, "topics").contains(&name), "has removed {name} early");
+        // A forced placement adopts an older copy under its own name.
+        let mut others = names(machine, "topics").into_iter().chain(trash.clone());
+        let is_live = others.any(|it| partition_of(&it) == partition_of(&name));
+        ensure!(is_due || is_live, "has removed {name} early");
     }
     let partitions = machine.node().and_then(|it| it.partitions());
     let entries = partitions.filter(|_| trash.len() > seen.len()).map(|it| it.plane().trashed());
@@ -156,6 +197,9 @@ pub(crate) fn is_swept(model: &Model, machine: &Machine) -> Result<(), String> {
             let current = Claim::Current { attachment: cursor.attachment.clone(), file: None };
             let is_known = holds(model, &current) || holds(model, &Claim::Gone(cursor.attachment));
             ensure!(is_known, "{} lacks the tombstone for {current:?}", machine.name);
+        }
+        if was_abandoned(model, &copy) {
+            continue;
         }
         let length = length(machine, &Place::of(&copy).dir()).unwrap_or(u64::MAX);
         for claim in [Claim::CopyGone(copy.clone()), Claim::MovedAway { copy, length }] {

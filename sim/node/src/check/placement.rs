@@ -12,6 +12,9 @@ use holdfast_fsm::records::{Assignment, Owner};
 /// The leader aborts a move whose target has been silent for this long, less the drift of clocks.
 const ABORT_AFTER: Micros = 29 * SECOND;
 
+/// The same for a paused owner whose move keeps failing.
+const OWNER_ABORTS_AFTER: Micros = 14 * SECOND;
+
 /// True if the operator wants the node with this name to own nothing.
 pub(crate) fn drains(log: &Log, node: &str, index: u64) -> bool {
     let member = &log.record("partitions", index)["draining"][node]["member"];
@@ -199,11 +202,13 @@ fn check(
             let is_asked = [None, Some(started)]
                 .into_iter()
                 .any(|of| intents.aborts.contains(&(partition.clone(), of)));
-            let is_old = log.step(started).is_some_and(|it| world.now() - it.at >= ABORT_AFTER);
-            let has_failed = is_old || since.clone().any(|at| has_dead_broker(log, to, at));
+            let age = log.step(started).map_or(0, |it| world.now() - it.at);
+            let gives_up = age >= OWNER_ABORTS_AFTER && new.topic.name.starts_with("data");
+            let has_failed =
+                age >= ABORT_AFTER || since.clone().any(|at| has_dead_broker(log, to, at));
             let drains = since.any(|at| log.record("partitions", at)["draining"][to].is_object());
             ensure!(
-                is_asked || drains || serves_goal && has_failed,
+                is_asked || drains || gives_up || serves_goal && has_failed,
                 "stopped moving to {to} without a reason"
             );
         }

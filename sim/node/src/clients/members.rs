@@ -9,6 +9,7 @@ use holdfast_env::Request;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::auth::{PresentedCredentials, members};
 use holdfast_node::error::{Error, Kind};
+use holdfast_partitions::stamp::moved_partition;
 use holdfast_service::leader::Relay;
 use holdfast_service::partitions::ListPartitions;
 use holdfast_service::{BARRIER_TIMEOUT, Consistency, Credentials, Need, Service};
@@ -65,14 +66,16 @@ async fn route(service: &Service, request: &Request, origin: Origin) -> Result<V
         return Box::pin(query.send(service, cx)).await;
     }
     match request.path.as_str() {
-        "/v1/partitions?moving=true&here=true" => {
+        path if path.starts_with("/v1/partitions?") => {
+            let get = |name| path.split(['?', '&']).find_map(|it| it.strip_prefix(name));
+            let after = get("after=").and_then(moved_partition);
             let list = ListPartitions {
-                topic: None,
+                topic: get("topic=").map(str::to_owned),
                 node: None,
-                moving: true,
-                here: true,
-                after: None,
-                limit: None,
+                moving: get("moving=").is_some(),
+                here: get("here=").is_some(),
+                after: after.map(|(topic, partition)| (topic.to_owned(), partition)),
+                limit: get("limit=").and_then(|it| it.parse().ok()),
             };
             Ok(json(
                 &service

@@ -1,7 +1,7 @@
 //! The loss of the cluster under load and during faults, followed by an import or a recovery.
 
-use super::Drill;
 use super::survivor::{Survivor, replay};
+use super::{Drill, records};
 use crate::check::ensure;
 use crate::check::finish::{self, WITHIN, eventually, is_ready, members};
 use crate::check::ledger::Log;
@@ -15,13 +15,13 @@ use crate::storage::errors::plan_failure;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
 use holdfast_client::watch::Position;
-use holdfast_consensus::{ClusterId, LogId, Micros};
+use holdfast_consensus::{LogId, Micros};
+use holdfast_fsm::records::Assignment;
 use holdfast_host::MembershipRequest;
 use holdfast_node::restore::recover::{Consent, recover};
-use holdfast_node::restore::{History, restore};
+use holdfast_node::restore::{History, restore, set_aside};
 use holdfast_service::keys::ListKeys;
 use holdfast_service::{Consistency, Context, Need, Service};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -31,6 +31,8 @@ pub(super) struct Lost {
     state_epoch: Option<u64>,
     /// The highest index that a client may have seen.
     applied: Option<u64>,
+    /// The copies with records on each machine.
+    copies: Vec<Vec<(String, u64)>>,
 }
 
 fn applied(machine: &Machine) -> Option<u64> {
@@ -62,22 +64,37 @@ pub(super) async fn lose_cluster(world: &World) -> Lost {
         machine.down_until.set(0);
         world.network.borrow_mut().set_extra_latency(machine.number, 0);
     }
-    Lost { position: Position { index: 1, history }, state_epoch, applied }
+    let copies = world.machines.iter().map(records::copies).collect();
+    Lost { position: Position { index: 1, history }, state_epoch, applied, copies }
+}
+
+/// Sets the Raft state of a stopped node aside, as the manual says.
+async fn set_aside_on(world: &World, machine: &Machine) {
+    machine.is_enabled.set(false);
+    world.replace_files(machine, machine.disk().files());
+    let has_files = !machine.disk().files().is_empty();
+    let result = world.run_command(machine, || set_aside(Path::new(DATA_DIR))).await;
+    if has_files && !matches!(result, Some(Ok(_))) {
+        world.fail("backup", format!("setting the state aside ends with {result:?}"));
+    }
 }
 
 /// Imports a corrupt copy of the image, which must be rejected, and then the image.
-async fn import_on(world: &World, machine: &Machine, image: &[u8], cluster: Option<ClusterId>) {
+async fn import_on(world: &World, machine: &Machine, image: &[u8], keeps_cluster: bool) {
     let mut corrupt = image.to_vec();
     match usize::try_from(machine.random() % image.len() as u64).expect("it is in memory") {
         at if at % 2 == 0 => corrupt[at] ^= 4,
         at => corrupt.truncate(at),
     }
+    set_aside_on(world, machine).await;
     for (image, is_intact) in [(corrupt, false), (image.to_vec(), true)] {
-        world.replace_files(machine, BTreeMap::new());
-        let (name, new) = (machine.name.clone(), History { cluster, epoch: machine.random() | 1 });
-        let command = move || {
-            holdfast_env::create_disk(Path::new(DATA_DIR))?;
-            restore(&mut &image[..], Path::new(DATA_DIR), &name, new).map(drop)
+        let (name, new) =
+            (machine.name.clone(), History { cluster: None, epoch: machine.random() | 1 });
+        let command = move || match (&mut &image[..], Path::new(DATA_DIR)) {
+            (image, dir) if keeps_cluster && is_intact => {
+                Ok(restore(image, dir, &name, new).map(drop)?)
+            }
+            (image, dir) => holdfast_node::restore::import(image, dir, &name).map(drop),
         };
         let result = world.run_command(machine, command).await;
         if matches!(result, Some(Ok(()))) != is_intact {
@@ -98,14 +115,13 @@ pub(super) async fn import(drill: &Drill<'_>, backup: Backup, old: Lost) {
 /// Continues with the state of an image. A second node that restores it too must refuse to start.
 async fn restart(drill: &Drill<'_>, image: &[u8], expected: &[Log; 2], old: Lost) {
     let Drill { world, machine, slot, .. } = *drill;
-    let cluster = || (slot.kind == "import").then(|| ClusterId(machine.random().into()));
     if slot.kind == "import" {
-        import_on(world, machine, image, cluster()).await;
+        import_on(world, machine, image, false).await;
         world.mark("imported");
     }
     continue_from(drill, expected, old).await;
     let Some(rival) = world.machines.iter().find(|it| !it.is_enabled.get()) else { return };
-    import_on(world, rival, image, cluster()).await;
+    import_on(world, rival, image, slot.kind != "import").await;
     rival.may_fail.set(true);
     rival.is_enabled.set(true);
     // The second start must not forget what the first one has found.
@@ -229,7 +245,14 @@ async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost) {
             world.fail("backup", format!("{} serves with its old directory", second.name));
         }
     }
-    start_empty(world, second, false);
+    // The node starts on its own records, or on those of a machine that does not return.
+    let third = &world.machines[(second.number + 1) % world.machines.len()];
+    if drill.slot.one_in("renamed", 3) && third.number != first.number {
+        world.replace_files(second, third.disk().files());
+    }
+    let survivors = [old.copies[first.number].clone(), records::copies(second)].concat();
+    set_aside_on(world, second).await;
+    start_empty(world, second, true);
     operator::change(
         world,
         second,
@@ -241,18 +264,28 @@ async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost) {
     let request = || Request::by_owner(world, second.number, Need::Recent);
     eventually(world, ("progress", 10 * SECOND), async || finish::put(&request()).await.map(drop))
         .await;
+    let are_served = async || {
+        placements(first)?.iter().try_for_each(|row| records::are_served(world, &survivors, row))
+    };
+    eventually(world, ("no-data-loss", WITHIN), are_served).await;
     if drill.slot.one_in("places partitions", 2) {
         eventually(world, ("placement", WITHIN), async || place_partitions(world, first).await)
             .await;
+        sleep(2 * SECOND).await;
     }
+    world.check("no-data-loss", records::are_kept(&survivors, [first, second]));
 }
 
-/// Declares the old volumes lost. Every partition must then get a directory on a new one.
-async fn place_partitions(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
+fn placements(machine: &Machine) -> Result<Vec<Assignment>, String> {
     let rows = machine.node().and_then(|node| node.view()?.placements(None, 1000).ok());
-    for row in rows.ok_or("the placements cannot be read")?.value {
+    Ok(rows.ok_or("the placements cannot be read")?.value)
+}
+
+/// Declares the missing volumes and directories lost. Every partition must then get a directory.
+async fn place_partitions(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
+    for row in placements(machine)? {
         let partition = (row.topic.name.clone(), row.partition);
-        if machine_of(world, &row.owner).is_none() {
+        if directory(world, &row, &row.owner).is_none() {
             let to = row
                 .target
                 .as_ref()

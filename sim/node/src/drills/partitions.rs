@@ -1,7 +1,7 @@
 //! Drills for placement, moves and the trash.
 
 use super::{Drill, insist};
-use crate::check::copies::{holds, names};
+use crate::check::copies::{holds, names, was_abandoned};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, follows_rules, is_placed, members, settle};
 use crate::check::placement::is_balanced;
@@ -212,7 +212,10 @@ pub(super) async fn next_day(drill: &Drill<'_>) -> Result<(), String> {
             trash.into_iter().filter_map(|it| Some((machine, it.name, it.reason.ok()?.claim))),
         );
     }
-    let is_true = |claim: &_| holds(world.ledger.borrow().metadata.latest(), claim);
+    let is_true = |claim: &holdfast_partitions::guard::Claim| {
+        let log = &world.ledger.borrow().metadata;
+        holds(log.latest(), claim) && claim.copy().is_none_or(|it| !was_abandoned(log.latest(), it))
+    };
     due.retain(|it| is_true(&it.2));
     // The day starts with the first pass that finds an entry.
     create(drill, &format!("empty-{}", drill.slot.number), Value::Null).await;

@@ -1,0 +1,76 @@
+//! Checks the brokers' records on the disks that survive a disaster.
+
+use crate::check::copies::{names, partition_of};
+use crate::check::ensure;
+use crate::clients::broker::{RECORDS, directory, machine_of, number};
+use crate::world::World;
+use crate::world::machine::{DATA_DIR, Machine};
+use holdfast_fsm::records::Assignment;
+
+/// The copies with records outside the trash, by the names of their directories.
+pub(super) fn copies(machine: &Machine) -> Vec<(String, u64)> {
+    let count = |name: &str| {
+        number(&machine.disk().within(&format!("{DATA_DIR}/data/topics/{name}")).ok()?, RECORDS)
+    };
+    let all = names(machine, "topics").into_iter();
+    all.filter_map(|name| count(&name).filter(|it| *it > 0).map(|count| (name, count))).collect()
+}
+
+/// Nothing was deleted since the disaster, so each of these copies still exists, or a copy that is at least as long.
+pub(super) fn are_kept(survivors: &[(String, u64)], machines: [&Machine; 2]) -> Result<(), String> {
+    let found = machines.map(copies).concat();
+    for (name, count) in survivors {
+        let is_kept =
+            found.iter().any(|it| partition_of(&it.0) == partition_of(name) && it.1 >= *count);
+        ensure!(is_kept, "the {count} records of {name} are not in {found:?}");
+    }
+    Ok(())
+}
+
+/// If the volume of a restored placement has survived, its node serves every acknowledged record. If the lost history
+/// has moved the partition, the node may report it missing instead, but must not start it anew.
+pub(super) fn are_served(
+    world: &World,
+    survivors: &[(String, u64)],
+    row: &Assignment,
+) -> Result<(), String> {
+    let has_volume =
+        |it: &&Machine| it.owner.borrow().as_ref().is_some_and(|it| it.volume == row.owner.volume);
+    let Some(machine) = world.machines.iter().find(has_volume) else { return Ok(()) };
+    let (name, partition) = (&row.stamp.name, (row.topic.incarnation, row.partition));
+    ensure!(
+        machine_of(world, &row.owner).is_some(),
+        "{name} has not followed its volume to {}",
+        machine.name
+    );
+    let lost = world.ledger.borrow().metadata.latest().assignments();
+    let lost = lost.iter().find(|it| (it.topic.incarnation, it.partition) == partition);
+    let acknowledged = world.records.borrow().get(&partition).copied();
+    let Some(lost) = lost.filter(|_| acknowledged.is_some() && row.stamp.epoch == 0) else {
+        return Ok(());
+    };
+    let found = directory(world, row, &row.owner).map(|it| number(&it, RECORDS));
+    if lost.stamp.incarnation == row.stamp.incarnation {
+        let copies =
+            machine.copies.borrow().as_ref().map(|it| it.of(&row.topic.name, row.partition));
+        let is_open = copies.unwrap_or_default().iter().any(|it| it.state().is_writable());
+        ensure!(
+            is_open && found >= Some(acknowledged),
+            "{name} (open: {is_open}) has {found:?} of {acknowledged:?} records"
+        );
+        world.mark("records-restored");
+    } else if found.is_none() {
+        ensure!(
+            machine.node().is_some_and(|it| it.report().has_lost(&row.stamp)),
+            "{name} is not reported missing"
+        );
+    } else {
+        let placement = format!("-m{:x}.0-", row.stamp.incarnation);
+        let has_survived = survivors.iter().any(|it| it.0.contains(&placement));
+        ensure!(
+            has_survived || found <= Some(Some(0)),
+            "{name} is served from a copy that had moved away"
+        );
+    }
+    Ok(())
+}
