@@ -88,14 +88,43 @@ run_block
 holdfast topic list --linearizable
 holdfast cluster rules --lease-reads off
 
+# From here on, each partition of `orders` has a record, as if a broker had written it.
+directories() { # directories NAME=DIR...: the number and directory of each partition that these nodes serve
+  local node
+  for node in "$@"; do
+    curl -f "$(column "${node%=*}" 11)/v1/partitions?topic=orders&here=true" |
+      python3 -c 'import json, sys
+for it in json.load(sys.stdin)["partitions"]: print(it["partition"], sys.argv[1] + "/" + it["here"]["dir"])' "${node#*=}"
+  done
+}
+has_records() { # has_records NAME=DIR...
+  [ "$(directories "$@" | sort | while read -r _ dir; do cat "$dir/records"; done | xargs)" = '0 1 2 3 4 5' ]
+}
+others=("n2=$dev/n2" n3=n3-elsewhere)
+directories n1=$dev/n1 "${others[@]}" | while read -r number dir; do echo "$number" >"$dir/records"; done
+rejoin() { # n2 and n3 join a restored n1
+  local node
+  for node in "${others[@]}"; do
+    holdfast recover "${node#*=}" --set-aside
+    start "${node%=*}"
+    holdfast cluster join "${node%=*}"
+  done
+}
+stop_all() {
+  # shellcheck disable=SC2046 # process ids
+  kill $(jobs -p)
+  wait
+}
+
 section 'Replace a dead node'
 stop n3 KILL
-mv n3-elsewhere lost
+holdfast recover n3-elsewhere --set-aside
 start n3
 # The name is registered under another member id.
 within 10 grep -q 'under another member id' $work/n3.log
 holdfast cluster replace n3
 within 10 healthy n1 n2 n3
+within 15 has_records n1=$dev/n1 "${others[@]}"
 
 section 'Replace a disk'
 holdfast log verify n3-elsewhere
@@ -156,26 +185,30 @@ run_block
 run_block
 zcat /backup/state.gz | holdfast verify -
 mv /backup/*.image /backup/2026-12-22.image
-# shellcheck disable=SC2046 # process ids
-kill $(jobs -p)
-wait
-
-section 'Restore from a backup'
-start_block restored
-within 15 holdfast kv get colour
-[ "$(holdfast kv get colour)" = green ]
-stop n1
+has_records n1=$dev/n1 "${others[@]}"
+stop_all
 
 section 'Recover from permanent quorum loss'
-rm -r $dev/n2 n3-elsewhere
 rejected "holds the state through" holdfast recover $dev/n1
 holdfast recover $dev/n1 --others-are-lost
 start n1
 within 15 holdfast kv get colour
 [ "$(holdfast kv get colour)" = green ]
-start n2
-holdfast cluster join n2
-within 15 healthy n1 n2
+rejoin
+within 15 has_records n1=$dev/n1 "${others[@]}"
+holdfast kv put colour black
+stop_all
+
+section 'Restore from a backup'
+mv $dev/n1 /var/lib/holdfast
+start_block restored
+within 15 holdfast kv get colour
+[ "$(holdfast kv get colour)" = green ]
+rejoin
+
+section 'Check the partitions after a disaster'
+holdfast health --wait --timeout 30
+within 15 has_records n1=/var/lib/holdfast "${others[@]}"
 
 # The remaining sections have no commands, or need fault injection that the named tests provide.
 while IFS='|' read -r heading why; do
