@@ -234,6 +234,7 @@ mod tests {
             ("one of two", &recovered, vec![member(2, 9, &[1, 2], 0)], never),
             ("set aside", &recovered, vec![old(2), old(3), hello("n3", 4, 0)], never),
             ("original", &old(1), vec![grown(2), grown(3)], never),
+            ("restore under a new name", &old(1), vec![member(4, 8, &[4], 1)], never),
             ("sole original", &wiped, vec![grown(2), grown(3)], never),
             ("restored original", &grown(1), vec![member(2, 6, &[2], 2)], never),
             ("beside a wiped founder", &grown(2), vec![wiped.clone()], never),

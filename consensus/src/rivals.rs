@@ -86,7 +86,9 @@ impl Rivals {
         let is_related = lists(me, &peer.name)
             || lists(peer, &me.name)
             || self.listed.iter().any(|name| lists(peer, name))
-            || self.source == Some(history(peer));
+            || self.source == Some(history(peer))
+            // It may be a restore of this cluster under another name.
+            || is_restored(peer) && peer.durable.index > me.durable.index;
         let is_rival = differs && is_related || is_reverted(me, peer);
         if !is_rival || self.seen.len() >= RIVALS_MAX {
             return false;

@@ -39,13 +39,15 @@ impl History {
         for change in self.stored.clone().iter().take(EXAMINED_MAX) {
             let (revision, age) = (change.event.revision, now - change.time);
             let is_too_large = self.bytes_from(0) > keep.bytes;
-            let next = self.revisions.iter().find(|it| it.number > revision);
+            let next =
+                self.revisions.iter().find(|it| it.number > revision && !it.events.is_empty());
+            let is_newest = next.is_none();
             let next = next.filter(|it| is_too_large || now - it.time >= keep.age);
             let reached = next.map(|it| it.number).or((age >= keep.age).then_some(revision));
             self.floor = self.floor.max(reached.unwrap_or(0));
             // The rest of a partly removed revision is of no use to a watcher.
             let may_go = is_too_large || age >= keep.grace || revision == self.trimmed;
-            if revision >= self.floor || !may_go {
+            if revision >= self.floor || !may_go || is_newest {
                 break;
             }
             self.trimmed = revision;
