@@ -262,7 +262,7 @@ fn a_rolled_back_directory_is_fenced_but_a_moved_one_is_not() {
         (status == 503 && why.contains("fenced")).then_some(why)
     });
     assert!(said.contains("others remember more") && said.contains("cluster replace"), "{said}");
-    assert!(said.contains("but the folder `data`"), "no advice costs the records: {said}");
+    assert!(said.contains("--set-aside"), "no advice costs the records: {said}");
     eventually("any node tells who is held, and why", || {
         let members = cluster.cluster(0, &["status"])["members"].take();
         assert!(members[0]["held"].is_null() && members[1]["held"].is_null(), "{members}");

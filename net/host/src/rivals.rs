@@ -3,7 +3,6 @@
 use crate::clock;
 use crate::error::HostError;
 use crate::host_core::HostCore;
-use crate::wording::FrontEnd;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
 pub use holdfast_consensus::rivals::Source;
@@ -83,12 +82,9 @@ impl HostCore {
     }
 
     fn rival_remedy(&self) -> String {
-        let reset = match self.settings.front_end {
-            FrontEnd::Executable => "run `holdfast recover DIR --set-aside` on it, start it",
-            _ => "keep its directory, start it on a new one without `bootstrap`",
-        };
+        let reset = self.settings.front_end.set_aside();
         format!(
-            "Choose the cluster to keep. Stop each node of the other, {reset}, and join or replace it"
+            "Choose the cluster to keep. Stop each node of the other, {reset}, start it without bootstrapping, and join or replace it"
         )
     }
 }

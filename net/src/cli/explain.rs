@@ -10,6 +10,7 @@ use holdfast_explain::explain;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::explain::{Configured, End, Explained, Stage};
 use holdfast_fsm::start::{Plan, StoreFacts};
+use holdfast_host::internal::FrontEnd;
 use holdfast_log::inspect::Report;
 use holdfast_log::overlay::{Change, Changed};
 use holdfast_log::{IdentityState, RealDisk};
@@ -57,11 +58,11 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     };
     let disk = RealDisk::open(dir).map_err(|e| failed(dir, &e))?;
     let (explained, live) = examine(dir, &disk, &configured)?;
-    print_line(&if args.json {
+    print_line(&FrontEnd::Executable.translate(&if args.json {
         as_json(dir, live, &explained).to_string()
     } else {
         as_text(dir, live, &explained)
-    });
+    }));
     match &explained.end {
         End::Refused { why, .. } => Err(Failure::check(format!("a start would refuse: {why}"))),
         End::Runs { plan: Plan::Look { held }, .. } => {

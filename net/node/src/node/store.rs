@@ -7,7 +7,7 @@ use holdfast_env::{self as env, Lane};
 use holdfast_fsm::start::Plan;
 use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
 use holdfast_host::clock;
-use holdfast_host::internal::LogLimiter;
+use holdfast_host::internal::{FrontEnd, LogLimiter};
 use holdfast_host::metrics::Metrics;
 use holdfast_log::RealDisk;
 use std::io;
@@ -82,7 +82,7 @@ fn notices(group: u64, metrics: &Arc<Metrics>) -> impl Fn(Index, Notice) + Send 
 
 /// Logs how the store starts.
 pub(crate) fn report_plan(plan: &Plan) {
-    let text = plan_text(plan);
+    let text = FrontEnd::Executable.translate(&plan_text(plan));
     match plan {
         Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } => tracing::info!("{text}"),
         Plan::Look { .. } | Plan::SetAside { .. } | Plan::Refuse(_) => tracing::error!("{text}"),
