@@ -131,6 +131,7 @@ spec:
           readinessProbe:
             httpGet: {path: "/readyz?voter", port: http, scheme: HTTP}
             periodSeconds: 2
+            timeoutSeconds: 2
           lifecycle:
             preStop:
               exec:

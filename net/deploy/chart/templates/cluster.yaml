@@ -138,6 +138,7 @@ spec:
           readinessProbe:
             httpGet: {path: "/readyz?voter", port: http, scheme: {{ upper $scheme }}}
             periodSeconds: 2
+            timeoutSeconds: 2
           lifecycle:
             preStop:
               exec:

@@ -62,8 +62,11 @@ impl Service {
     }
 }
 
-/// Reads the number of the streams group from the store, because a new member opens that group with a delay.
+/// The number of the streams group. A new member has it in its store before it opens the group.
 async fn bootstrapped_streams(node: &Node) -> Result<Option<u64>, String> {
+    if let Some(group) = node.streams().running() {
+        return Ok(Some(group.number()));
+    }
     let view = node.view().ok_or("the store is not open")?.clone();
     let read = env::blocking(move || view.stream_group()).await.map_err(|e| e.to_string())?;
     let Some(group) = read.map_err(|e| e.to_string())?.value else { return Ok(None) };
