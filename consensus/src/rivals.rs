@@ -4,7 +4,8 @@
 //! Invariants:
 //! - A restored member does not serve while it sees a quorum of the cluster that it came from.
 //! - A minority of that cluster never stops it.
-//! - A restored cluster never stops the cluster that it came from.
+//! - A restored cluster never stops the cluster that it came from, unless that has one voter whose
+//!   name the restored cluster uses beside others. Such a voter looks like a wiped founder.
 
 use crate::handshake::Hello;
 use crate::quorum::reached;
@@ -116,15 +117,13 @@ impl Rivals {
         })
     }
 
-    /// True if the peer's cluster lists the name of `me`, and most of its other voters run. A
-    /// restored cluster does not count, because it may come from a backup of `me`.
+    /// True if the peer's cluster lists the name of `me`, and most of its other voters run.
     fn is_wiped_founder(&self, now: Micros, me: &Hello, peer: &Hello) -> bool {
         let members = &peer.membership;
         let others = members.voters.iter().filter(|id| members.name_of(**id) != me.name);
         let running = self.members_with(now, peer).filter(|it| it.name != me.name);
         is_sole_voter(me)
             && !is_restored(me)
-            && !is_restored(peer)
             && me.cluster != peer.cluster
             && lists(peer, &me.name)
             && 2 * running.filter(|it| members.is_voter(it.member)).count() > others.count()

@@ -64,8 +64,8 @@ impl AssignToMember {
 pub struct Reassign {
     /// The partition, its current placement and its new owner.
     pub to: SetTarget,
-    /// If true, the partition gets a new placement without the records of the old one, possibly on the same volume.
-    /// Otherwise the volume must be the same, and only the name of its node changes.
+    /// If true, the partition gets a new placement without the records of the old one, possibly on the same volume,
+    /// and any move is aborted. Otherwise the volume must be the same, and only the name of its node changes.
     pub forced: bool,
 }
 

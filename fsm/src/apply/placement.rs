@@ -100,10 +100,13 @@ pub(super) fn reassign(
         Ok(row) => return Ok(Answer::WrongPlacement { current: row.stamp.incarnation }),
         Err(rejection) => return Ok(rejection),
     };
-    if let Some(target) = row.target.as_ref().filter(|it| forced || it.owner == to.target) {
+    if let Some(target) = row.target.as_ref().filter(|it| !forced && it.owner == to.target) {
         return Ok(Answer::MoveUnderWay { incarnation: target.stamp.incarnation });
     }
     if forced {
+        if let Some(aborted) = row.target.take() {
+            write_tombstone(context, aborted.stamp)?;
+        }
         row.stamp = new_move(context, &to.of);
         (row.length, row.forced_at) = (0, Some(row.stamp.incarnation));
     } else if row.owner.volume != to.target.volume {

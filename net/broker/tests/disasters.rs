@@ -173,6 +173,14 @@ async fn a_restore_adopts_intact_partitions_and_quarantines_newer_ones() {
     .await;
     // The copy in the trash of n1 lacks the last record.
     until("moved is missing", || nodes.node(1).missing() == ["moved/0"]).await;
+    // An ordinary move cannot finish, and leaves an empty directory beside the intact one.
+    let copies = || fs::read_dir(nodes.path("n3/data/topics")).expect("listed").flatten();
+    let has_two =
+        || copies().filter(|it| it.path().to_string_lossy().ends_with("moved")).count() > 1;
+    tokio::select! {
+        _ = nodes.move_to("moved", 3) => panic!("a missing partition has moved"),
+        () = until("the move starts", has_two) => {}
+    }
     eventually(async || nodes.node(1).move_lost_partition("moved", 0, "n3").await).await;
     assert_eq!(nodes.records("moved", 3).await, b"moved!");
     // An adopted partition moves like any other.
@@ -228,6 +236,9 @@ async fn a_missing_directory_is_recreated_only_on_request() {
     assert_eq!(nodes.records("back", 3).await, b"back");
     assert_eq!(nodes.records("gone", 3).await, b"");
     until("the alarm ends", || nodes.node(3).missing().is_empty()).await;
+    let open = nodes.open("back", 3).await;
+    fs::rename(open.directory(), nodes.path("back")).expect("renamed");
+    until("a running node notices", || !open.state().is_writable()).await;
     nodes.stop(&NODES).await;
 }
 

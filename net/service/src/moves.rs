@@ -10,7 +10,7 @@ use holdfast_controller::records::PartitionGoals;
 use holdfast_env as env;
 use holdfast_fsm::assign::Reassign;
 use holdfast_fsm::command::{SetTarget, kind};
-use holdfast_fsm::records::Assignment;
+use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, rules};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
@@ -192,7 +192,13 @@ async fn start_move(
         );
         return Err(Error::conflict(why));
     }
-    let incarnation = match &row.target {
+    // In one step, the target continues from a copy that it has kept instead of creating an empty one.
+    let is_missing = !has_records && live.contains(&row.owner);
+    let at_once =
+        is_missing || lost && store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
+    let is_replaced =
+        |target: &Owner| is_missing || at_once && target.node == to && live.contains(target);
+    let incarnation = match row.target.as_ref().filter(|it| !is_replaced(&it.owner)) {
         Some(target) if target.owner.node == to => target.stamp.incarnation,
         Some(target) => {
             let other = &target.owner.node;
@@ -214,10 +220,6 @@ async fn start_move(
                 });
             };
             let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
-            // In one step, the target continues from a copy that it has kept instead of creating an empty one.
-            let is_supported =
-                store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
-            let at_once = lost && (is_supported || target == row.owner);
             let number =
                 set_target(service, cx, members, SetTarget { of, placed, target }, at_once).await?;
             if at_once {

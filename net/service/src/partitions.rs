@@ -8,7 +8,7 @@ use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
-use holdfast_node::node::copy::{exists, is_empty, wanted};
+use holdfast_node::node::copy::{exists, is_empty, is_superseded, wanted};
 use holdfast_partitions::plane::Place;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -141,8 +141,9 @@ impl Partition {
 
 impl Here {
     /// The directory that this node has for a partition, as its owner or else as the target of a move.
-    fn of(row: &Assignment, me: &Owner, data_dir: &Path) -> Option<Self> {
-        let place = Place::of(&wanted(row, me).next()?);
+    fn of(row: &Assignment, me: &Owner, data_dir: &Path, epoch: u64) -> Option<Self> {
+        let place =
+            Place::of(&wanted(row, me).next().filter(|it| !is_superseded(data_dir, it, epoch))?);
         exists(data_dir, &place).then(|| {
             let empty = is_empty(data_dir, &place).is_ok_and(|is_empty| is_empty);
             Self { owns: row.owner == *me, dir: place.dir(), empty }
@@ -165,14 +166,15 @@ impl Service {
         let report = self.node.report();
         // This may read every assignment and many directories, so it runs on a blocking thread.
         let read = env::blocking(move || {
-            let applied = view.applied()?.0.index.0;
+            let (applied, epoch) = (view.applied()?.0.index.0, view.held()?.state_epoch);
             let may = |row: &Assignment| caller.may(Access::Read, Subject::Topic(&row.topic.name));
             let rows = list.scan(&view, limit, |row| list.wants(row, &me) && may(row))?;
             let next =
                 rows.get(limit - 1).map(|row| format!("{}/{}", row.topic.name, row.partition));
             let shown = |row: &Assignment| {
                 let is_lost = list.here && report.has_lost(&row.stamp);
-                let here = list.here.then(|| Here::of(row, &me, &data_dir).filter(|_| !is_lost));
+                let here =
+                    list.here.then(|| Here::of(row, &me, &data_dir, epoch).filter(|_| !is_lost));
                 Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) }
             };
             Ok::<_, ReadError>(Partitions {

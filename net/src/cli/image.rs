@@ -328,10 +328,15 @@ pub(super) fn summary(contents: &Contents) -> String {
 
 fn report(name: &str, contents: &Contents, as_json: bool) {
     let (cluster, last) = (contents.metadata.cluster, contents.metadata.last);
+    // A recovery keeps the cluster id, but may lack data. So backups rotate by both.
+    let epoch = match contents.metadata.state_epoch {
+        0 => String::new(),
+        epoch => format!(" in state epoch {epoch}"),
+    };
     print_line(&match as_json {
         true => json(contents).to_string(),
         false => format!(
-            "{name} is intact: cluster {cluster} through {last}, with {}",
+            "{name} is intact: cluster {cluster}{epoch} through {last}, with {}",
             summary(contents)
         ),
     });

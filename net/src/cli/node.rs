@@ -130,7 +130,7 @@ async fn recreate_lost(client: &ClientArgs, name: &str) -> Result<u64, Failure> 
     for row in rows.iter().filter(|row| row["node"] == name) {
         let partition = format!("{}/{}", escape(&text(&row["topic"])), row["partition"]);
         if let Some(target) = row["moving"]["node"].as_str().filter(|it| *it != name) {
-            note(&format!("{partition} is left alone, because it is moving to {target}"));
+            note(format!("{partition} is left alone, because it is moving to {target}"));
             continue;
         }
         let path = format!("/v1/partitions/{partition}/move?to={}&lost=true", escape(name));

@@ -65,6 +65,7 @@ async fn script(world: Rc<World>) {
     world.spawn(copies::audit(shared()));
     let workload = async { tokio::join!(clients::run(shared()), operator::run(shared(), 10)) };
     let doom = async {
+        world.spawn(drills::before_disaster(shared()));
         sleep(world.setup.duration - SECOND / 10).await;
         // Without a committed entry there is nothing to lose.
         world.ledger.borrow().metadata.end() > 0

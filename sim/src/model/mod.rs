@@ -187,11 +187,14 @@ impl Model {
                 self.execute(Command::AssignPartition(c.assign)).encode()
             }
             Request::Assign(_) => Answer::Invalid(holdfast_fsm::Rule::Owner).encode(),
-            Request::Reassign(c) => limits::command(&Command::SetTarget(c.to.clone()))
-                .map_err(Answer::Invalid)
-                .and_then(|()| self.placements.reassign(c.to, c.forced, self.index))
-                .unwrap_or_else(|rejection| rejection)
-                .encode(),
+            Request::Reassign(c) => {
+                let valid =
+                    limits::command(&Command::SetTarget(c.to.clone())).map_err(Answer::Invalid);
+                let answer =
+                    valid.and_then(|()| self.placements.reassign(c.to, c.forced, self.index));
+                self.placements.take_ended().into_iter().for_each(|it| self.add_tombstone(it));
+                answer.unwrap_or_else(|rejection| rejection).encode()
+            }
             Request::Mvcc(command) => {
                 self.mvcc_command(&command).unwrap_or_else(MvccAnswer::Rejected).encode()
             }

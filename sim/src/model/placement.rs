@@ -159,11 +159,14 @@ impl Placements {
         let row = self.of(&c.of)?;
         match row.target.clone() {
             _ if row.placed != c.placed => Err(Answer::WrongPlacement { current: row.placed }),
-            Some((incarnation, to)) if forced || to == c.target => {
+            Some((incarnation, to)) if !forced && to == c.target => {
                 Err(Answer::MoveUnderWay { incarnation })
             }
-            _ if forced => {
+            aborted if forced => {
                 row.target = Some((index, c.target));
+                self.ended.extend(
+                    aborted.map(|(of, _)| Resource::placement(&c.of.topic, c.of.partition, of)),
+                );
                 self.complete(&CompleteMove { of: c.of, incarnation: index, length: 0, forced })
             }
             _ if row.owner.volume == c.target.volume => {

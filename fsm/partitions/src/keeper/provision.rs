@@ -6,7 +6,7 @@
 use super::{Event, Host, PassError, Reconciler};
 use crate::guard::{Claim, Keep};
 use crate::metadata::Metadata;
-use crate::plane::{Place, PlaneError, Trashed};
+use crate::plane::{Place, PlaneError};
 use crate::stamp::CopyStamp;
 use holdfast_disk::Disk;
 use std::collections::BTreeMap;
@@ -31,11 +31,9 @@ pub struct Shortfall {
     pub failed: Option<PlaneError>,
 }
 
-/// The directories at the start of a pass.
-struct Stock {
-    live: BTreeMap<Place, Result<CopyStamp, Keep>>,
-    trash: Vec<Trashed>,
-}
+/// The copies on the disk, including the trash, by topic incarnation and partition. Each has a flag that is true if it is
+/// in the trash for another reason than a move.
+type Stock = BTreeMap<(u64, u32), Vec<(CopyStamp, bool)>>;
 
 enum Source {
     Present,
@@ -48,29 +46,6 @@ const fn age(copy: &CopyStamp) -> (u64, u64) {
     (copy.placed.epoch, copy.placed.incarnation)
 }
 
-impl Stock {
-    /// Decides where the directory of a copy comes from, if there is none in its place.
-    fn source(&self, Wanted { copy, length }: &Wanted, may_have_existed: bool) -> Source {
-        let trashed =
-            self.trash.iter().filter_map(|it| Some((it.copy.as_ref()?.as_ref().ok()?, &it.reason)));
-        let trashed = trashed.filter(|(it, _)| it.has_partition_of(copy));
-        match (trashed.clone().find(|(it, _)| age(it) == age(copy)), length) {
-            // A restore has undone its deletion. After a move, another node has the later records.
-            (Some((_, Ok(why))), _) if !why.has_moved() => Source::Adopt(Place::of(copy)),
-            (_, None) => Source::Empty,
-            (None, Some(0)) if !may_have_existed => {
-                // The placement starts without the previous owner's records, so it continues from any that are here.
-                let live = self.live.values().flatten().filter(|it| it.has_partition_of(copy));
-                let older = live.chain(trashed.map(|(it, _)| it)).filter(|it| age(it) < age(copy));
-                older
-                    .max_by_key(|it| age(it))
-                    .map_or(Source::Empty, |it| Source::Adopt(Place::of(it)))
-            }
-            _ => Source::Lost,
-        }
-    }
-}
-
 impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// Adopts the directories that exist for these copies, and creates at most `creates` others. `wanted` must have
     /// every copy of this node that is not newer than its newest.
@@ -81,18 +56,19 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         mut creates: usize,
     ) -> Result<Shortfall, PassError> {
         let (epoch, stored) = (self.current_epoch()?, self.storage.inventory()?);
-        let live = self.storage.list()?.into_iter().map(|it| (it.place, it.stamp)).collect();
-        let stock = Stock { live, trash: self.storage.trashed()? };
+        let live =
+            BTreeMap::from_iter(self.storage.list()?.into_iter().map(|it| (it.place, it.stamp)));
+        let stock = self.stock(live.values().flatten())?;
         let (mut inventory, mut result) = (stored.clone(), Shortfall::default());
         wanted.sort_by_key(|it| age(&it.copy));
         for wanted @ Wanted { copy, length } in &wanted {
             let (place, is_inherited) = (Place::of(copy), copy.placed.epoch != epoch);
-            let source = match stock.live.get(&place) {
-                Some(Ok(found)) if found == copy => Source::Present,
+            let source = match live.get(&place) {
                 // Its broker has closed it, because the partition moved after the backup.
                 Some(_) if is_inherited && self.host.length(&place) > Some(0) => Source::Lost,
+                Some(Ok(found)) if found == copy => Source::Present,
                 Some(_) => Source::Adopt(place.clone()),
-                None => stock.source(wanted, stored.covers(&copy.placed, epoch)),
+                None => self.source(&stock, wanted, stored.covers(&copy.placed, epoch)),
             };
             let is_usable = match source {
                 Source::Present => Ok(true),
@@ -123,8 +99,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 *through = copy.placed.incarnation.max(*through);
             }
         }
-        let left = stock
-            .live
+        let left = live
             .values()
             .flatten()
             .filter(|it| stored.inherited.contains(&(epoch, it.placed.incarnation)));
@@ -137,6 +112,42 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             result.failed = result.failed.or(self.storage.store_inventory(&inventory).err());
         }
         Ok(result)
+    }
+
+    fn stock<'a>(&self, live: impl Iterator<Item = &'a CopyStamp>) -> Result<Stock, PlaneError> {
+        let trashed = self.storage.trashed()?.into_iter();
+        let trashed = trashed
+            .filter_map(|it| Some((it.copy?.ok()?, it.reason.is_ok_and(|why| !why.has_moved()))));
+        let mut stock = Stock::new();
+        for (copy, is_deleted) in live.map(|it| (it.clone(), false)).chain(trashed) {
+            stock
+                .entry((copy.topic.incarnation, copy.partition))
+                .or_default()
+                .push((copy, is_deleted));
+        }
+        Ok(stock)
+    }
+
+    /// Decides where the directory of a copy comes from, if there is none in its place.
+    fn source(
+        &self,
+        stock: &Stock,
+        Wanted { copy, length }: &Wanted,
+        may_have_existed: bool,
+    ) -> Source {
+        let related = stock.get(&(copy.topic.incarnation, copy.partition)).into_iter().flatten();
+        let related = related.filter(|(it, _)| it.has_partition_of(copy));
+        match (related.clone().find(|(it, _)| age(it) == age(copy)), length) {
+            // A restore has undone its deletion. After a move, another node has the later records instead.
+            (Some((_, true)), _) => Source::Adopt(Place::of(copy)),
+            (_, None) => Source::Empty,
+            // The placement starts without the previous owner's records, so it continues from any that are here.
+            (None, Some(0)) if !may_have_existed => related
+                .filter(|(it, _)| age(it) < age(copy) && !self.storage.is_unused(&Place::of(it)))
+                .max_by_key(|(it, _)| age(it))
+                .map_or(Source::Empty, |(it, _)| Source::Adopt(Place::of(it))),
+            _ => Source::Lost,
+        }
     }
 
     /// Returns false if the directory is not a copy of this partition. Fails without an error while it has a writer.

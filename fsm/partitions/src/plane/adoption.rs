@@ -5,7 +5,7 @@ use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::{PartitionStorage, Place, disk};
 use crate::guard::Keep;
 use crate::stamp::{CopyStamp, Stamp};
-use holdfast_disk::Disk;
+use holdfast_disk::{Disk, DiskFile, Mode};
 
 impl CopyStamp {
     /// True for two copies of the same partition and topic incarnation on one volume. An import changes the cluster id.
@@ -17,6 +17,21 @@ impl CopyStamp {
 }
 
 impl<D: Disk> PartitionStorage<D> {
+    /// True if the broker's files in a copy, which may be in the trash, are certainly all empty.
+    pub(crate) fn is_unused(&self, place: &Place) -> bool {
+        let is_own =
+            |name: &str| ["stamp", CLOSED_FILE].contains(&name) || name.starts_with("cursor-");
+        let is_empty = |path: String| {
+            matches!(self.disk.open(&path, Mode::Read).and_then(|it| it.len()), Ok(0))
+        };
+        [place.dir(), place.trash_dir()].iter().all(|dir| {
+            let names = files::names(&self.disk, dir);
+            names.is_ok_and(|names| {
+                names.iter().all(|it| is_own(it) || is_empty(format!("{dir}/{it}")))
+            })
+        })
+    }
+
     /// Turns the directory at `from` into the copy `new`. With `reopens`, it may get more records.
     ///
     /// The stamp changes last. After a crash the directory is at either place with its old stamp, and the call can be

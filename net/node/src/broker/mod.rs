@@ -11,7 +11,7 @@ pub use copy::{KEPT, LocalCopy, State, kept};
 
 use crate::error::Error;
 use crate::node::Node;
-use crate::node::copy::placements;
+use crate::node::copy::{is_superseded, placements};
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_host::clock;
@@ -169,8 +169,9 @@ impl<R: Records> Scanner<R> {
         let Protocol { node, view, .. } = &*protocol;
         spawn_critical("old partition copies", Arc::clone(&protocol).close_old_copies(self.serves));
         while !node.published().is_ending() {
-            let (started, version) = (clock::instant(), view.placement_changes());
-            if scanned != Some(version) {
+            let (started, version) =
+                (clock::instant(), (view.placement_changes(), Arc::clone(&node.report().lost)));
+            if scanned.as_ref() != Some(&version) {
                 match self.scan().await {
                     Ok(is_complete) => scanned = is_complete.then_some(version),
                     Err(why) => protocol.report("cannot read the placements", &why),
@@ -186,7 +187,9 @@ impl<R: Records> Scanner<R> {
         let (protocol, serves) = (Arc::clone(&self.protocol), self.serves);
         let mut rows =
             blocking(move || Ok(placements(&protocol.view, protocol.partitions.owner())?)).await?;
-        rows.retain(|stamp, _| serves(&stamp.topic.name));
+        // A broker that still has the files of a missing directory open must not write to them.
+        let report = self.protocol.node.report();
+        rows.retain(|stamp, _| serves(&stamp.topic.name) && !report.has_lost(&stamp.placed));
         self.tasks.retain(|stamp, _| rows.contains_key(stamp));
         let mut is_complete = true;
         for (stamp, row) in rows {
@@ -198,6 +201,10 @@ impl<R: Records> Scanner<R> {
             let state = if row.stamp == stamp.placed { State::Paused } else { State::Arriving };
             let open = move || match protocol.partitions.plane().lease(&copy) {
                 Ok(lease) => {
+                    let epoch = protocol.view.held()?.state_epoch;
+                    if is_superseded(&protocol.node.config().data_dir, &copy, epoch) {
+                        return Ok(None);
+                    }
                     LocalCopy::open(&protocol.node, &protocol.partitions, copy, lease, state)
                         .map(Some)
                 }

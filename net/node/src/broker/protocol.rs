@@ -90,7 +90,7 @@ impl<R: Records> Protocol<R> {
 
     /// Brings a copy into the state that its placement asks for, and then waits forever. It may be cancelled anywhere.
     async fn follow(&self, copy: &Arc<LocalCopy>, row: &Assignment) {
-        let (mut pause, mut paused_since) = (RETRY, clock::instant());
+        let (mut pause, mut paused_since, mut may_abort) = (RETRY, clock::instant(), true);
         loop {
             let (what, result) = match &row.target {
                 _ if row.stamp != copy.stamp().placed => break,
@@ -102,9 +102,11 @@ impl<R: Records> Protocol<R> {
             if pause == RETRY_MAX {
                 self.report(&format!("cannot {what} {}", row.stamp.name), &why);
             }
+            // A target with more records than its owner needs an operator.
+            may_abort &= why.kind != Kind::Conflict;
             if copy.state().is_writable() {
                 paused_since = clock::instant();
-            } else if why.kind != Kind::Conflict && clock::since(paused_since) >= ABORT_AFTER {
+            } else if may_abort && clock::since(paused_since) >= ABORT_AFTER {
                 self.give_up(row).await;
             }
             env::sleep(pause).await;

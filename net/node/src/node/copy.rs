@@ -61,6 +61,11 @@ pub fn exists(data_dir: &Path, place: &Place) -> bool {
     has_file(data_dir, place, STAMP)
 }
 
+/// True if a copy was closed in the history that a restore has lost. Another node then has its later records.
+pub fn is_superseded(data_dir: &Path, copy: &CopyStamp, state_epoch: u64) -> bool {
+    copy.placed.epoch != state_epoch && closed_length(data_dir, &Place::of(copy)) > Some(0)
+}
+
 /// True if the directory of a copy contains this regular file.
 pub(crate) fn has_file(data_dir: &Path, place: &Place, name: &str) -> bool {
     env::open_disk(&data_dir.join(place.dir())).and_then(|disk| disk.inode(name)).is_ok()

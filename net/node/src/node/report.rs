@@ -4,6 +4,7 @@ use holdfast_fsm::guard::Keep;
 use holdfast_fsm::records::Stamp;
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The maximum number of retained copies that are listed individually.
 pub(crate) const LISTED: usize = 100;
@@ -44,7 +45,7 @@ pub struct Report {
     /// Copies that are assigned to this node but not created yet.
     pub missing: u64,
     /// The placements that this node owns, but whose directories have disappeared.
-    pub(crate) lost: BTreeSet<Stamp>,
+    pub(crate) lost: Arc<BTreeSet<Stamp>>,
     /// Copies that are in use.
     pub live: usize,
     /// Copies that went to the trash since the start.

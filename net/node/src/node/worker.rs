@@ -24,6 +24,7 @@ use holdfast_env::Runtime;
 use holdfast_fsm::records::TableId;
 use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_host::clock;
+use holdfast_host::internal::LogLimiter;
 use holdfast_log::RealDisk;
 use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus};
 use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler, Shortfall, Wanted};
@@ -89,13 +90,14 @@ impl Worker {
         warn_of_copy_on_write(&node);
         let volume = plane.volume();
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
-        let (trashed, unreachable) = Default::default();
+        let (trashed, unreachable, log) = Default::default();
         let host = NodeHost {
             node: Arc::clone(&node),
             runtime,
             stop: Arc::clone(&stop),
             trashed,
             unreachable,
+            log,
         };
         let reconciler = Arc::new(Reconciler::new(plane, view, host));
         let partitions = Partitions { reconciler: Arc::clone(&reconciler), me: me.clone() };
@@ -143,6 +145,7 @@ pub(crate) struct NodeHost {
     trashed: AtomicU64,
     /// When each owner last failed to respond.
     unreachable: Mutex<BTreeMap<Owner, Micros>>,
+    log: LogLimiter,
 }
 
 impl NodeHost {
@@ -209,6 +212,12 @@ impl Host for NodeHost {
                 Presence::Present => return Ok(()),
                 Presence::Unreachable => {
                     unreachable().insert(row.owner.clone(), clock::now());
+                    if self.log.is_due(&row.owner.node, "") {
+                        tracing::warn!(
+                            "old copies of the partitions of {} are kept until it responds at its http_advertise",
+                            row.owner.node
+                        );
+                    }
                 }
                 Presence::Missing | Presence::Unknown => {}
             }
@@ -457,7 +466,9 @@ impl Passes {
         for placed in lost.difference(&self.report.lost) {
             tracing::error!("{}", missing_advice(&placed.name));
         }
-        self.report.lost = lost;
+        if lost != *self.report.lost {
+            self.report.lost = Arc::new(lost);
+        }
         Ok(result)
     }
 

@@ -87,6 +87,16 @@ async fn insist(world: &Rc<World>, command: &Command, duration: Micros) {
     }
 }
 
+/// Gives the brokers a topic, so that a disaster finds records in place.
+pub(crate) async fn before_disaster(world: Rc<World>) {
+    let new = serde_json::json!({ "name": "data-precious", "partitions": 4 });
+    while !world.ledger.borrow().is_closed
+        && partitions::create_topic(&world, 0, &new).await.is_err()
+    {
+        sleep(100 * MILLISECOND).await;
+    }
+}
+
 /// Ends the cluster at once, whatever it is doing, and continues from a member's disk or from the last export.
 pub(crate) async fn disaster(world: &Rc<World>, backup: Option<Backup>) {
     let Some(drill) = Drill::draw(world, 0, &[("none", 0), ("import", 1), ("recover", 1)]) else {

@@ -18,6 +18,7 @@ use holdfast_fsm::DeleteTopic;
 use holdfast_fsm::records::Assignment;
 use holdfast_service::{Context, Need, Service};
 use serde_json::{Value, json};
+use std::rc::Rc;
 
 const HOUR: Micros = 3_600 * SECOND;
 
@@ -27,23 +28,25 @@ fn rows(world: &World, topic: &str) -> Vec<Assignment> {
     rows
 }
 
+/// One attempt to create a topic.
+pub(super) async fn create_topic(
+    world: &Rc<World>,
+    machine: usize,
+    new: &Value,
+) -> Result<(), String> {
+    let (request, new) = (Request::by_owner(world, machine, Need::Recent), body(new.clone()));
+    let send = async move |it: &Service, cx: Context| it.create_topic(&cx, new, b"", None).await;
+    match request.send(send).await {
+        Err(error) if error.code != "topic_exists" => Err(error.message),
+        _ => Ok(()),
+    }
+}
+
 /// Creates a topic with a partition for each voter, and lets the brokers write to it.
 async fn create(drill: &Drill<'_>, name: &str, link: Value) -> String {
     let (world, name) = (drill.world, name.to_owned());
     let new = json!({ "name": name, "partitions": drill.voters, "link": link });
-    let create = async || {
-        let (request, new) =
-            (Request::by_owner(world, drill.machine.number, Need::Recent), body(new.clone()));
-        match request
-            .send(async move |service: &Service, cx: Context| {
-                service.create_topic(&cx, new, b"", None).await
-            })
-            .await
-        {
-            Err(error) if error.code != "topic_exists" => Err(error.message),
-            _ => Ok(()),
-        }
-    };
+    let create = async || create_topic(world, drill.machine.number, &new).await;
     eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
     eventually(world, ("progress", WITHIN), create).await;
     eventually(world, ("placement", 5 * SECOND), async || is_placed(world)).await;
