@@ -235,8 +235,8 @@ fn nested() -> Vec<Encoded> {
     let op = (1..DEPTH_MAX).fold(Op::Put(Put::new("a", "v")), |op, _| Op::Txn(Txn::of(op)));
     vec![
         MvccCommand::Enable.encode(1),
-        MvccCommand::Txn(Txn::of(op)).encode(2),
         SkipRevisions(99).encode(3),
+        MvccCommand::Txn(Txn::of(op)).encode(2),
     ]
 }
 
