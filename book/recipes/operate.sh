@@ -116,6 +116,7 @@ stop_all() {
   wait
 }
 
+section "Set a member's state aside"
 section 'Replace a dead node'
 stop n3 KILL
 holdfast recover n3-elsewhere --set-aside
@@ -147,7 +148,6 @@ clone=$!
 within 15 grep -q 'n3 runs already' $work/clone.log
 kill $clone
 wait $clone
-rm -r clone
 within 10 healthy n1 n2 n3
 
 section 'The store is corrupt'

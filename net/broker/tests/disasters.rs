@@ -139,21 +139,11 @@ async fn a_restore_adopts_intact_partitions_and_quarantines_newer_ones() {
 
     eventually(async || nodes.node(2).put("key", b"new").await).await;
     let newer = nodes.create("newer", 2).await;
-    nodes
-        .move_to("moved", 3)
-        .await
-        .write(|it| append(it, b"!"))
-        .await
-        .expect("open")
-        .expect("written");
+    let arrived = nodes.move_to("moved", 3).await;
+    arrived.write(|it| append(it, b"!")).await.expect("open").expect("written");
     let delete = async || {
-        nodes
-            .node(1)
-            .delete_topic(deleted.topic())
-            .await
-            .err()
-            .filter(|it| it.kind() == ErrorKind::NotFound)
-            .ok_or("it exists")
+        let error = nodes.node(1).delete_topic(deleted.topic()).await.err();
+        error.filter(|it| it.kind() == ErrorKind::NotFound).ok_or("it exists")
     };
     eventually(delete).await;
     until("both are trashed", || !moved.directory().exists() && !deleted.directory().exists())

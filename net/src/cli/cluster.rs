@@ -400,9 +400,7 @@ async fn warning(command: &ClusterCommand, word: &str, members: &[Value]) -> Opt
          `holdfast node drain {name} --lost` recreates them on other nodes, without their records"
     );
     let fate = match command {
-        Replace { with, .. } if with.as_ref().is_none_or(|with| with == name) => {
-            format!("are stored on its disk; {lost}")
-        }
+        Replace { .. } => format!("the new node serves if it has their disk; {lost}"),
         // The other member of that name keeps the partitions.
         Leave { .. } | Forget { .. } if is_shared => return None,
         Leave { .. } => {

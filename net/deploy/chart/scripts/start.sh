@@ -6,8 +6,12 @@ user() {
 }
 # The setup job waits for the last step.
 setup() {
-  holdfast cluster rules $RULES &&
-    user admin "$ADMIN" --admin && holdfast user roles "$ADMIN" --admin &&
+  users=$(holdfast user list) || return
+  case $users in
+    # The cluster was set up before, and keeps its current rules and administrators.
+    *chart-backup*) ;;
+    *) holdfast cluster rules $SETUP_FLAGS && user admin "$ADMIN" --admin && holdfast user roles "$ADMIN" --admin ;;
+  esac &&
     holdfast role set chart-backup --grant read:export --grant read:cluster &&
     user backup chart-backup --role chart-backup
 }

@@ -114,7 +114,7 @@ spec:
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-bootstrap, key: deadline, optional: true}
             - {name: ADMIN, value: {{ quote .Values.admin }}}
-            - {name: RULES, value: {{ quote .Values.rules }}}
+            - {name: SETUP_FLAGS, value: {{ quote .Values.rules }}}
             {{- end }}
             {{- if .Values.tlsSecret }}
             - {name: HOLDFAST_TLS_CERT, value: /etc/holdfast-tls/tls.crt}

@@ -492,6 +492,8 @@ impl Passes {
             let is_same = |old: &Kept| (&old.place, old.reason) == (&keep.place, keep.reason);
             if !self.report.kept.iter().any(is_same) {
                 tracing::warn!("kept {}: {}", keep.place, keep.why);
+                // A broker usually closes a copy a moment after its move.
+                self.interval = RETRY_AFTER;
             }
         }
         (self.report.kept, self.report.live) = (kept, live.len());
