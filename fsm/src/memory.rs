@@ -4,6 +4,8 @@
 pub(crate) const UNIT_MAX: usize = 64 << 20;
 /// A restart replays the whole overlay, and a larger one saves few pages.
 const OVERLAY_MAX: usize = 256 << 20;
+/// The largest request and a page of a response must fit several times.
+const TRANSFER_MIN: usize = 16 << 20;
 /// The log's index takes this many bytes for each entry.
 const LOG_ENTRY_BYTES: u64 = 48;
 
@@ -24,6 +26,8 @@ pub struct MemoryShares {
     pub index: usize,
     /// The number of entries since the last snapshot that the log's index may hold.
     pub log_entries: u64,
+    /// The unit of the limits on requests, responses and watchers. Small multiples of it do not overflow.
+    pub transfer: usize,
 }
 
 impl MemoryShares {
@@ -42,13 +46,22 @@ impl MemoryShares {
             overlay: size(budget / 8).min(OVERLAY_MAX),
             index: size(budget / 12),
             log_entries: budget / 8 / LOG_ENTRY_BYTES,
+            transfer: size(budget / 32).max(unit).clamp(TRANSFER_MIN, usize::MAX >> 6),
         }
     }
 
     /// The shares of a store that has a page cache of this size, and no budget.
     pub(crate) fn beside_cache(pages: usize) -> Self {
         let (unit, overlay) = (pages.min(UNIT_MAX), pages / 4 * 3);
-        Self { unit, pages, rows: 0, overlay, index: overlay, log_entries: u64::MAX }
+        Self {
+            unit,
+            pages,
+            rows: 0,
+            overlay,
+            index: overlay,
+            log_entries: u64::MAX,
+            transfer: unit,
+        }
     }
 }
 

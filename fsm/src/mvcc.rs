@@ -17,6 +17,7 @@ pub(crate) mod layout;
 mod leases;
 pub(crate) mod query;
 pub(crate) mod recorder;
+pub(crate) mod resume;
 mod selection;
 pub(crate) mod source;
 pub(crate) mod trim;

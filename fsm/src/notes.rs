@@ -11,6 +11,8 @@ use holdfast_consensus::Index;
 pub(crate) enum Note {
     Idle,
     Effects(Effects),
+    /// The content of the [permanent](crate::storage::notes::PERMANENT) note.
+    Encoded(Vec<u8>),
 }
 
 impl Note {
@@ -19,6 +21,7 @@ impl Note {
         let value = match self {
             Self::Idle => Vec::new(),
             Self::Effects(effects) => effects.encode(),
+            Self::Encoded(bytes) => bytes.clone(),
         };
         Row::new(&key(index), Some(&value))
     }

@@ -4,6 +4,7 @@ use crate::digest::record_hash;
 use crate::effects::Effects;
 use crate::header::{HEADER_KEY, Header};
 use crate::records::{Counts, Record, TableId};
+use crate::storage::notes::PERMANENT;
 pub(crate) use crate::storage::reader::Flow;
 use crate::storage::reader::State;
 use crate::store::Model;
@@ -63,7 +64,7 @@ impl Reader {
         from: Index,
         to: Index,
     ) -> Result<Vec<(Index, Effects)>, StoreFault> {
-        let notes = self.encoded_effects(from, to)?;
+        let notes = self.encoded_effects(from, to.min(Index(PERMANENT.0 - 1)))?;
         Ok(notes.iter().map(|(index, note)| (*index, Effects::decode(note))).collect())
     }
 

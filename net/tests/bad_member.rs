@@ -86,16 +86,14 @@ async fn a_quiet_watcher_resumes_after_automatic_compaction_and_a_crash() {
     enable(port);
     done(&cli(port, &["cluster", "rules", "--keep-history", "1s"]));
     let client = Grpc::connect(port).await;
-    let mut watch = client.watch(pb("quiet")).await;
-    client.put("busy", "1").await;
+    let first = client.put("busy", "1").await;
     let last = client.put("busy", "2").await;
-    while watch.next().await.revision() < last {}
     let floor = || metric(port, "holdfast_history_floor").cast_signed();
     eventually("the history is compacted", || (floor() == last).then_some(()));
     drop(node);
 
     let (_node, port) = lone(dir.path());
-    let mut watch = Grpc::connect(port).await.watch(pb("quiet").with_int(3, last + 1)).await;
+    let mut watch = Grpc::connect(port).await.watch(pb("quiet").with_int(3, first)).await;
     assert_eq!(http(port, "PUT", "/v1/kv/quiet", b"news").0, 200);
     assert_eq!(watch.next().await.get(11).get(2).text(5), "news");
 }

@@ -1,8 +1,8 @@
 //! Ranges and transactions over more data than one response or entry may hold.
 
-use crate::common::{Dev, PATIENCE, http};
+use crate::common::{Dev, PATIENCE, http, single};
 use crate::etcd_client::{Grpc, Pb, everything, pb};
-use crate::history::{base64, parsed};
+use crate::history::{base64, enable, parsed};
 use crate::history_keys::start;
 use futures_util::future::join_all;
 use holdfast_client::{Client, Operation, Options, Transaction};
@@ -18,11 +18,16 @@ fn key(n: u8) -> String {
 /// A node with this many values of 1 MiB.
 async fn filled(count: u8) -> (TempDir, Dev, Grpc) {
     let (dir, dev) = start();
-    let client = Grpc::connect(dev.http).await;
+    let client = fill(dev.http, count).await;
+    (dir, dev, client)
+}
+
+async fn fill(port: u16, count: u8) -> Grpc {
+    let client = Grpc::connect(port).await;
     for n in 0..count {
         client.retried("KV/Put", pb(key(n)).with(2, vec![n; MIB])).await;
     }
-    (dir, dev, client)
+    client
 }
 
 /// The number that each value of a range consists of.
@@ -78,6 +83,18 @@ async fn large_responses_wait_for_memory_instead_of_failing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_is_served_while_other_clients_hold_the_bulk_budget() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_node, port) = single(dir.path(), &["--memory-budget=128MiB"]);
+    enable(port);
+    let client = fill(port, 20).await;
+    let unread = async |()| Grpc::connect(port).await.open("KV/Range", everything().framed()).await;
+    let _slow = join_all([(); 2].map(unread)).await;
+    let page = client.retried("KV/Range", everything().with_int(3, 10)).await;
+    assert_eq!((numbers(&page), page.int(3), page.int(4)), ((0..10).collect(), 1, 20));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_native_transaction_replaces_at_most_32_mib() {
     let (_dir, dev, grpc) = filled(32).await;
     let send = |branch: &str, count| {
@@ -92,6 +109,7 @@ async fn a_native_transaction_replaces_at_most_32_mib() {
     let otherwise = (0..32).map(|n| Operation::Delete { key: key(n).into() }).collect();
     let error = client.transact(&Transaction { otherwise, ..Transaction::default() }).await;
     assert!(error.is_err_and(|why| why.to_string().contains("at most 33554432 bytes")));
+    assert!(grpc.error("KV/DeleteRange", everything()).await.contains("kv delete --prefix"));
     assert_eq!(numbers(&grpc.ok("KV/Range", pb(key(0))).await), [0]);
     assert_eq!(send("then", 31).0, 200);
 }

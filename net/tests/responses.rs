@@ -29,7 +29,7 @@ fn put_large(port: u16, prefix: &str) -> u64 {
 #[test]
 fn stalled_watchers_hold_little_memory_delay_nobody_and_miss_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single(dir.path(), &[]);
+    let (node, port) = single(dir.path(), &["--memory-budget=1GiB"]);
     let mut healthy = Sse::watch(port, "prefix=small", &[]);
     let mut stalled: Vec<_> = (0..80).map(|_| Sse::watch(port, "prefix=large", &[])).collect();
     let before = memory(&node);
@@ -49,7 +49,7 @@ fn stalled_watchers_hold_little_memory_delay_nobody_and_miss_nothing() {
 fn stalled_readers_of_a_stream_share_one_budget_and_yield_it_to_a_healthy_one() {
     const EVENTS: &str = "/v1/streams/s/events";
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single(dir.path(), &[]);
+    let (node, port) = single(dir.path(), &["--memory-budget=1GiB"]);
     write(port, "PUT", "/v1/streams/s", b"{}");
     let events = json!({ "events": vec![json!({ "value_hex": "00".repeat(64_000) }); 4] });
     (0..4).for_each(|_| _ = write(port, "POST", EVENTS, events.to_string().as_bytes()));
@@ -99,7 +99,7 @@ fn stalled_binary_reader(port: u16) -> TcpStream {
 #[test]
 fn stalled_readers_of_the_binary_protocol_share_the_budget() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single(dir.path(), &[]);
+    let (node, port) = single(dir.path(), &["--memory-budget=1GiB"]);
     (0..5).for_each(|n| _ = put_large(port, &format!("k{n}-")));
     let before = memory(&node);
     let _stalled: Vec<_> = (0..80).map(|_| stalled_binary_reader(port)).collect();

@@ -4,7 +4,7 @@
 
 use super::layout::{ChangeId, Head, Section};
 use super::source::Source;
-use super::{Rejection, Retention, TRIM_BYTES_MAX, TRIM_CHANGES_MAX};
+use super::{Rejection, Retention, TRIM_BYTES_MAX, TRIM_CHANGES_MAX, resume};
 use crate::reader::Flow;
 use crate::records::TableId;
 use crate::rows::{Rows, measure};
@@ -33,6 +33,10 @@ pub(crate) const fn compact(head: &mut Head, revision: u64) -> Result<(), Reject
 
 pub(crate) fn trim(rows: &mut Rows<'_>, keep: Retention, now: Micros) -> Result<(), StoreFault> {
     let (head, removed) = plan(rows.source(), rows.history.head, (keep, now), TRIM_CHANGES_MAX)?;
+    let prefix = Section::Deleted.prefix().len();
+    let deletions =
+        removed.iter().filter_map(|it| Some((&it.marker.as_ref()?[prefix..], it.id.revision)));
+    resume::record_trim(rows, head, deletions)?;
     rows.history.head = head;
     for Candidate { id, marker, bytes, hash, .. } in removed {
         rows.remove_measured(&id.key(), (hash, bytes.cast_signed()));

@@ -18,6 +18,8 @@ pub(super) const EFFECTS: TableDefinition<'static, u64, &'static [u8]> =
 pub(crate) const IDLE: TableDefinition<'static, u64, u64> = TableDefinition::new("idle");
 /// A note is pruned once it is this many entries older than the newest note.
 pub(crate) const RETAINED_ENTRIES: u64 = 1 << 17;
+/// No entry has this index, so no release prunes its note or reads it as effects.
+pub(crate) const PERMANENT: Index = Index(u64::MAX - RETAINED_ENTRIES);
 
 /// The overlay's key for the note of an entry.
 pub(crate) fn key(index: Index) -> [u8; 9] {
@@ -131,7 +133,7 @@ fn write_effects(
         for (index, effects) in notes {
             table.insert(index.0, *effects)?;
         }
-        let Some((newest, _)) = notes.last() else { return Ok(()) };
+        let Some((newest, _)) = notes.iter().rfind(|it| it.0 != PERMANENT) else { return Ok(()) };
         // Prune up to twice as many as were added, so that the table shrinks to its limit.
         for _ in 0..2 * notes.len() {
             let oldest = table.range::<u64>(..)?.next().transpose()?.map(|row| row.0.value());

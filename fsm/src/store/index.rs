@@ -7,6 +7,7 @@
 //! Invariant: each span of a [`Reader`] lists exactly the visible keys of that state within its bounds.
 
 use super::Store;
+use crate::digest::record_hash;
 use crate::mvcc::layout::Version;
 use crate::mvcc::source::{Budget, Source};
 use crate::mvcc::{Abort, KeyRange, RangeEnd};
@@ -19,14 +20,18 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use std::sync::{Arc, PoisonError};
 
-/// Each batch of entries is matched against every span.
-const SPANS_MAX: usize = 64;
+/// A change is applied to every span that contains its key, so a new span overlaps fewer than this many.
+const OVERLAPS_MAX: usize = 64;
+/// A span counts as at least this large, because each write to the index copies the list of spans.
+const SPAN_BYTES_MIN: usize = 64 << 10;
 const TABLE: &[u8] = &[TableId::Kv as u8];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyIndex {
-    /// The oldest is first. They may overlap.
-    spans: Vec<Span>,
+    /// None contains another, so they are sorted by both bounds.
+    spans: Vec<Arc<Span>>,
+    /// Seeds the choice of the next span to evict.
+    evictions: u64,
     /// Collects the changes that are published while its range is being scanned.
     building: Option<Span>,
 }
@@ -127,8 +132,8 @@ impl Span {
 impl KeyIndex {
     /// The span that reaches furthest from this full key.
     fn span_at(&self, from: &Bytes) -> Option<&Span> {
-        let spans = self.spans.iter().filter(|span| span.from <= *from && *from < span.end);
-        spans.max_by(|a, b| a.end.cmp(&b.end))
+        let started = &self.spans[..self.spans.partition_point(|span| span.from <= *from)];
+        started.last().map(Arc::as_ref).filter(|span| *from < span.end)
     }
 
     /// The first keys of a range in order, and the rest of the range if the index ends before it does.
@@ -145,33 +150,61 @@ impl KeyIndex {
 
     /// Applies the changes of a transaction that is being published.
     pub(super) fn apply(index: &mut Arc<Self>, changes: &Layer, max_bytes: usize) {
-        if index.spans.is_empty() && index.building.is_none() {
+        let mut next = index.next_changed(0, changes);
+        if next.is_none() && index.building.is_none() {
             return;
         }
         let index = Arc::make_mut(index);
-        // A read without a span scans the rows, and reports one that is corrupt. A deleted key keeps its place in a
-        // span, so one that has mostly deleted keys is also dropped.
-        index.spans.retain_mut(|span| {
-            span.apply(changes).is_ok() && 2 * span.rows.removals() <= span.rows.rows()
-        });
+        while let Some(at) = next {
+            let span = Arc::make_mut(&mut index.spans[at]);
+            // A read without a span scans the rows, and reports one that is corrupt. A deleted key keeps its place in a
+            // span, so one that has mostly deleted keys is also dropped.
+            let stays = span.apply(changes).is_ok() && 2 * span.rows.removals() <= span.rows.rows();
+            if !stays {
+                index.spans.remove(at);
+            }
+            next = index.next_changed(at + usize::from(stays), changes);
+        }
         index.building.take_if(|span| span.apply(changes).is_err() || span.bytes() > max_bytes);
         index.evict(max_bytes);
+    }
+
+    /// The first span from `at` on that contains a changed key.
+    fn next_changed(&self, mut at: usize, changes: &Layer) -> Option<usize> {
+        loop {
+            let span = self.spans.get(at)?;
+            let key = changes.range(&span.from, &self.spans.last()?.end).next()?.key();
+            if *key < *span.end {
+                return Some(at);
+            }
+            at = self.spans.partition_point(|span| *span.end <= *key);
+        }
     }
 
     /// Completes the span that is being built, given its keys from before the changes that it has collected.
     fn complete(&mut self, mut span: Span, max_bytes: usize) {
         let Some(newer) = self.building.take() else { return };
         Arc::make_mut(&mut span.rows).absorb(Arc::unwrap_or_clone(newer.rows));
-        self.spans.retain(|old| old.from < span.from || old.end > span.end);
-        self.spans.push(span);
-        self.evict(max_bytes);
+        let contains = |a: &Span, b: &Span| a.from <= b.from && b.end <= a.end;
+        let mut overlaps = 0;
+        self.spans.retain(|old| {
+            let is_apart = old.end <= span.from || span.end <= old.from;
+            overlaps += usize::from(!is_apart);
+            !contains(&span, old) && !contains(old, &span) && (is_apart || overlaps < OVERLAPS_MAX)
+        });
+        let Some(rest) = max_bytes.checked_sub(span.bytes()) else { return };
+        self.evict(rest);
+        self.spans.insert(self.spans.partition_point(|old| old.from < span.from), Arc::new(span));
     }
 
+    /// Evicts at random. By age, ranges that are read in turn would all miss once there is one too many.
     fn evict(&mut self, max_bytes: usize) {
-        while self.spans.len() > SPANS_MAX
-            || self.spans.iter().map(Span::bytes).sum::<usize>() > max_bytes
-        {
-            self.spans.remove(0);
+        let bytes = |span: &Arc<Span>| span.bytes().max(SPAN_BYTES_MIN.min(max_bytes / 64));
+        let mut total: usize = self.spans.iter().map(bytes).sum();
+        while total > max_bytes {
+            self.evictions += 1;
+            let at = record_hash(0, &self.evictions.to_le_bytes(), &[]) % self.spans.len() as u128;
+            total -= bytes(&self.spans.remove(usize::try_from(at).expect("below the length")));
         }
     }
 }
@@ -227,11 +260,29 @@ mod tests {
     }
 
     #[test]
+    fn misses_grow_gradually_once_ranges_exceed_the_memory() {
+        let misses = |prefixes: usize| {
+            let mut index = KeyIndex::default();
+            let reads = (0..10 * prefixes).filter(|n| {
+                let (from, end) = bounds(&KeyRange::prefix(format!("{}/", n % prefixes))).unwrap();
+                let is_miss = index.span_at(&from).is_none();
+                let span = Span { from, end, is_partial: false, rows: Arc::default() };
+                index.building = is_miss.then(|| span.clone());
+                index.complete(span, 200 * SPAN_BYTES_MIN);
+                is_miss
+            });
+            reads.count() - prefixes
+        };
+        assert_eq!(misses(200), 0);
+        assert!((1..400).contains(&misses(210)));
+    }
+
+    #[test]
     fn concurrent_changes_override_scanned_rows() {
         let keys = KeyRange::prefix("");
         let (from, end) = bounds(&keys).unwrap();
         let mut span = Span { from, end, is_partial: false, rows: Arc::default() };
-        let mut index = Arc::new(KeyIndex { spans: Vec::new(), building: Some(span.clone()) });
+        let mut index = Arc::new(KeyIndex { building: Some(span.clone()), ..KeyIndex::default() });
         span.apply(&layer(&[("a", Some(b"1")), ("b", Some(b"1")), ("c", Some(b"1"))])).unwrap();
         let changes = layer(&[("_holdfast/x", Some(b"")), ("a", None), ("b", Some(b"22"))]);
         KeyIndex::apply(&mut index, &changes, usize::MAX);

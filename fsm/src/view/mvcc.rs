@@ -6,7 +6,8 @@ use crate::mvcc::layout::{Section, Version};
 use crate::mvcc::source::Source;
 use crate::mvcc::{
     self, Abort, CHANGED_BYTES_MAX, EventPage, Gaps, Head, LeaseId, LeaseStatus, Op, Queried,
-    Range, RangeEnd, ReadLimits, Rejection, Retention, Room, Skips, Txn, TxnResult, query, trim,
+    Range, RangeEnd, ReadLimits, Rejection, Retention, Room, Skips, Txn, TxnResult, WatchRequest,
+    query, resume, trim,
 };
 use crate::records::{self, TableId};
 use bytes::Buf;
@@ -114,6 +115,17 @@ impl View {
     /// The events of the first of these revisions, and of more until they reach `max_bytes`.
     pub fn key_events(&self, revisions: RangeInclusive<u64>, max_bytes: usize) -> Read<EventPage> {
         self.read_history(|source, head| EventPage::read(source, head, revisions, max_bytes))
+    }
+
+    /// Moves the start of a watch past the floor, if automatic compaction has passed none of its events.
+    pub fn resume_watch(&self, mut request: WatchRequest) -> Read<WatchRequest> {
+        self.read_history(|source, head| {
+            if let Some(start) = request.start.filter(|start| *start < head.floor) {
+                let first = Abort::split(resume::first_change(source, head, &request.keys, start))?;
+                request.start = Some(first.unwrap_or(start));
+            }
+            Ok(request)
+        })
     }
 
     pub fn lease(&self, id: LeaseId, with_keys: bool) -> Read<LeaseStatus> {

@@ -116,25 +116,31 @@ fn matching_many_watchers_with_many_events_is_split_into_steps() {
 }
 
 #[test]
-fn quiet_watcher_gets_progress_only_before_compaction() {
+fn watch_resumes_below_the_floor_only_if_automatic_compaction_passed_none_of_its_events() {
     let mut replica = Replica::new();
-    let mut watchers = Watchers::default();
-    watchers.create(WatchRequest::of(KeyRange::single("quiet")), &replica.head());
-    watchers.poll(&replica.head());
-    let mut after = |writes, keep, now| {
-        for _ in 0..writes {
-            replica.commit(&put("busy", "x", 0));
-        }
-        assert_eq!(sent(&replica, &mut watchers), [""; 0]);
-        watchers.keep_resumable(&replica.head(), keep, now * SECOND);
-        sent(&replica, &mut watchers).join(", ")
+    replica.commit(&put("quiet/a", "x", 0));
+    let start = replica.commit(&put("jobs/500-kept", "x", 0)) + 1;
+    for n in 0..1000 {
+        replica.commit(&put(&format!("jobs/{n}"), "x", 0));
+    }
+    replica.commit(&delete(KeyRange::prefix("jobs/1")));
+    for n in 200..1000 {
+        replica.commit(&delete(KeyRange::single(format!("jobs/{n}"))));
+    }
+    let last = replica.commit(&put("busy", "x", 0));
+    while replica.head().floor < last {
+        replica.commit(&Trim(Retention { age: 0, ..COMPACTED }));
+    }
+    let news = replica.commit(&put("quiet/a", "y", 0));
+    let end = replica.commit(&delete(KeyRange::single("quiet/a"))) + 1;
+    let resumed = |replica: &Replica, keys| {
+        let request = WatchRequest { start: Some(start), ..WatchRequest::of(keys) };
+        replica.store.view().resume_watch(request).unwrap().value.unwrap().start.unwrap()
     };
-    let by_age = Retention { age: 100 * SECOND, ..COMPACTED };
-    let steps = [(0, 0), (1, 9), (0, 10), (1, 20), (0, 30), (0, 1000)];
-    assert_eq!(
-        steps.map(|(writes, now)| after(writes, by_age, now)),
-        ["", "", "", "progress 3", "", ""]
-    );
-    let by_size = Retention { bytes: 1, ..COMPACTED };
-    assert_eq!([2, 2, 1].map(|writes| after(writes, by_size, 1000)), ["", "progress 7", ""]);
+    let prefixes = ["quiet/", "absent/", "jobs/1", "jobs/99"].map(KeyRange::prefix);
+    assert_eq!(prefixes.map(|it| resumed(&replica, it)), [news, end, start, start]);
+    let keys = ["jobs/500-kept", "jobs/505", "jobs/2"].map(KeyRange::single);
+    assert_eq!(keys.map(|it| resumed(&replica, it)), [end, start, start]);
+    replica.commit(&Compact(news));
+    assert_eq!(resumed(&replica, KeyRange::prefix("absent/")), start);
 }

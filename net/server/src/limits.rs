@@ -7,7 +7,7 @@
 //! Invariant: probes, status and renewals are not rejected because other kinds of calls have reached a limit.
 
 use crate::error::ApiError;
-use crate::sending::budget::{BUDGET_BYTES, Budget};
+use crate::sending::budget::Budget;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Version};
 use holdfast_host::metrics::Metrics;
@@ -154,7 +154,12 @@ pub(crate) struct Limits {
 
 impl Limits {
     /// `connections` is what the file limit allows of the `configured` budget.
-    pub(crate) fn new(configured: usize, connections: usize, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(
+        configured: usize,
+        connections: usize,
+        transfer_bytes: usize,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let is_default = configured as u64 == HTTP_CONNECTIONS;
         let short = if is_default { connections.min(DEFAULT_CALLS) } else { connections };
         let margin = (connections / 8).min(MARGIN_MAX);
@@ -172,8 +177,8 @@ impl Limits {
             streaming: streams(connections - margin, "connections with open streams"),
             waiting: streams(connections - 2 * margin, "connections that watch or wait"),
             extra: Pool::new(EXTRA_CONNECTIONS / 2, Exhausted::Connections),
-            responses: Budget::new(BUDGET_BYTES),
-            large_frames: Semaphore::new(128 << 20),
+            responses: Budget::new(transfer_bytes),
+            large_frames: Semaphore::new(2 * transfer_bytes),
             metrics,
         }
     }

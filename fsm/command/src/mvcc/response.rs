@@ -102,7 +102,8 @@ pub enum Rejection {
     #[error("the request would read more than {max} records or KiB; use a smaller range")]
     TooManyReads { max: usize },
     #[error(
-        "a request can replace or delete at most {CHANGED_KEYS_MAX} keys and {CHANGED_BYTES_MAX} bytes; use smaller ranges"
+        "a request can replace or delete at most {CHANGED_KEYS_MAX} keys and {CHANGED_BYTES_MAX} bytes; use smaller ranges, \
+         or `holdfast kv delete --prefix`, which deletes in batches"
     )]
     TooManyChanges,
     #[error("the lease does not exist")]

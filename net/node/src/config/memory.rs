@@ -53,14 +53,15 @@ pub(crate) fn available(root: &Path) -> Option<u64> {
     let machine = read("proc/meminfo".as_ref()).lines().find_map(kib).map(|kib: u64| kib << 10);
     let mut limits = Vec::from_iter(machine);
     for line in read("proc/self/cgroup".as_ref()).lines() {
-        let (mount, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("sys/fs/cgroup", "memory.max", group),
-            [_, "memory", group] => ("sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+        let (mount, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
+            [_, "memory", group] => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..], group),
             _ => continue,
         };
         // A container may have its own cgroup at the mount point. A cgroup without a limit has "max".
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            limits.extend(read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>());
+            let paths = files.iter().map(|file| Path::new(mount).join(group).join(file));
+            limits.extend(paths.flat_map(|path| read(&path).trim().parse::<u64>()));
         }
     }
     limits.into_iter().min()
@@ -95,6 +96,8 @@ mod tests {
         assert_eq!(budget_mib(&[machine, unified, (own, "max\n")]), 1536);
         assert_eq!(budget_mib(&[machine, unified, (own, "max\n"), (parent, "1073741824\n")]), 512);
         assert_eq!(budget_mib(&[machine, unified, (own, "1000\n")]), 128);
+        let high = ("sys/fs/cgroup/a/memory.high", "536870912\n");
+        assert_eq!(budget_mib(&[machine, unified, (own, "1073741824\n"), high]), 256);
         let legacy = ("proc/self/cgroup", "5:cpu:/\n4:memory:/docker/1\n0::/\n");
         let container = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "536870912\n");
         assert_eq!(budget_mib(&[machine, legacy, container]), 256);

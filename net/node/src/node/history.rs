@@ -22,7 +22,6 @@ use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
-use holdfast_host::clock;
 use holdfast_host::internal::State;
 use pages::Pages;
 use sleepers::{Sleeper, Sleepers};
@@ -35,12 +34,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 const PAGE_BYTES: usize = 64 << 10;
 /// Bytes of revision history that are read at a time.
 const EVENT_PAGE_BYTES: usize = 256 << 10;
-/// The memory for all watchers of revisions, without the events that are being sent.
-const WATCHER_BYTES: usize = 256 << 20;
 /// How often the applied index is polled while there are watchers.
 const POLL_EVERY: Duration = Duration::from_millis(5);
-/// While revisions arrive, every stream wakes this often to report progress before compaction passes its watchers.
-const WAKE_ALL_EVERY: Duration = Duration::from_millis(100);
 
 /// A change of a key or a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,8 +97,14 @@ struct Channels {
 }
 
 impl History {
-    pub(crate) fn new(log: <RealLog as LogStore>::Reader, view: Reader, state: Arc<State>) -> Self {
-        let memory = Arc::new(Semaphore::new(WATCHER_BYTES));
+    /// `bytes` is the memory for all watchers of revisions, without the events that are being sent.
+    pub(crate) fn new(
+        log: <RealLog as LogStore>::Reader,
+        view: Reader,
+        state: Arc<State>,
+        bytes: usize,
+    ) -> Self {
+        let memory = Arc::new(Semaphore::new(bytes));
         let (pages, events, channels, sleepers, applied, has_revisions) = Default::default();
         Self { log, view, state, pages, events, channels, sleepers, applied, has_revisions, memory }
     }
@@ -253,8 +254,8 @@ impl History {
 
     /// Publishes while the node runs and has subscribers.
     async fn poll(self: Arc<Self>) {
-        // The revision at which the sleepers were last examined, and when they were all woken.
-        let (mut examined, mut woken) = (None, (0, clock::instant()));
+        // The revision at which the sleepers were last examined.
+        let mut examined = None;
         loop {
             env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
             let (readable, head) = (self.readable(), self.head());
@@ -268,10 +269,6 @@ impl History {
                 let page = env::timeout(POLL_EVERY, self.events(before + 1)).await;
                 let page = page.ok().and_then(|read| read.ok()?.ok());
                 self.sleepers.advance(page.as_deref(), revision);
-            }
-            if revision != woken.0 && clock::since(woken.1) >= WAKE_ALL_EVERY {
-                self.sleepers.advance(None, u64::MAX);
-                woken = (revision, clock::instant());
             }
         }
     }

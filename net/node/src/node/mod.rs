@@ -53,7 +53,7 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::MemberId;
 use holdfast_controller::passes::Passes;
-use holdfast_fsm::{DiskBudget, Metastore, View};
+use holdfast_fsm::{DiskBudget, MemoryShares, Metastore, View};
 use holdfast_host::AsHost;
 use holdfast_host::clock::Moment;
 use holdfast_host::internal::{Groups, Handle, HostCore, describe};
@@ -73,8 +73,6 @@ use tokio::sync::{Notify, Semaphore};
 const EXPORTS_MAX: usize = 2;
 /// Concurrent checks of schemas.
 const SCHEMA_CHECKS_MAX: usize = 2;
-/// The total memory for the bodies of batches, transactions and appends in flight, in KiB.
-const BODIES_KIB: usize = 64 << 10;
 
 /// The state machine of a real node.
 #[doc(hidden)]
@@ -181,11 +179,17 @@ impl Node {
             exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
             read_limits: Arc::new(ReadLimits::new()),
             schema_checks: Arc::new(Semaphore::new(SCHEMA_CHECKS_MAX)),
-            bodies_kib: Semaphore::new(BODIES_KIB),
+            bodies_kib: Semaphore::new(MemoryShares::of(memory_budget).transfer >> 10),
             http: HttpClient::new(host.settings.security.as_deref()),
             levels: levels::Levels::new(host.settings.newest_type),
             host,
         }
+    }
+
+    /// The unit of the limits on requests, responses and watchers.
+    #[doc(hidden)]
+    pub fn transfer_bytes(&self) -> usize {
+        MemoryShares::of(self.memory_budget).transfer
     }
 
     /// True once this process has applied everything that a leader reported as committed.

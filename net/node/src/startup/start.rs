@@ -104,7 +104,8 @@ async fn run_replica(
     let scanner = walk::start(store.view());
     let view = node.view.get_or_init(|| node.reader_of(&store.view()));
     let state = Arc::clone(&node.host.primary.state);
-    let history = || Arc::new(History::new(log.reader(), view.clone(), state));
+    let history =
+        || Arc::new(History::new(log.reader(), view.clone(), state, 4 * node.transfer_bytes()));
     store.on_revision(node.history.get_or_init(history).waker());
     prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
     let worker = Worker::start(Arc::clone(node), storage, store.view());

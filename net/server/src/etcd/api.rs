@@ -2,14 +2,11 @@
 
 use super::messages::{Done, Header};
 use super::methods::METHODS;
-use crate::sending::budget::{BUDGET_BYTES, Budget};
+use crate::sending::budget::{BULK_ABOVE, Budget};
 use holdfast_host::metrics::Rpc;
 use holdfast_service::Service;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Semaphore, watch};
-
-/// Larger responses have their own budget, because one of them would delay all events and other reads.
-const BULK_ABOVE: usize = 8 << 20;
 
 pub(crate) struct Api {
     pub(super) service: Service,
@@ -20,6 +17,7 @@ pub(crate) struct Api {
     stop: watch::Sender<bool>,
     /// The budget that all protocols share.
     pub(super) responses: Arc<Budget>,
+    /// Bulk responses have their own, because they would delay all events and other reads.
     bulk: Arc<Budget>,
     /// The bytes of all large requests in flight.
     pub(super) large_requests: Arc<Semaphore>,
@@ -29,15 +27,16 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(service: Service, responses: Arc<Budget>) -> Self {
+        let unit = responses.limit();
         Self {
             rpcs: METHODS.iter().map(|it| service.metrics().rpc(it.path, it.kind())).collect(),
             service,
             ids: OnceLock::new(),
             stop: watch::Sender::new(false),
             responses,
-            bulk: Budget::new(BUDGET_BYTES),
-            large_requests: Arc::new(Semaphore::new(128 << 20)),
-            waiting: Semaphore::new(512 << 20),
+            bulk: Budget::new(unit),
+            large_requests: Arc::new(Semaphore::new(2 * unit)),
+            waiting: Semaphore::new(8 * unit),
         }
     }
 

@@ -12,6 +12,7 @@ use super::receive::{LARGE_MAX, count_parts};
 use super::status::{
     Code, EMPTY_KEY, INVALID_SORT, KEY_NOT_FOUND, LEASE_PROVIDED, Result, VALUE_PROVIDED,
 };
+use crate::sending::budget::BULK_ABOVE;
 use axum::response::Response;
 use holdfast_node::error::Error;
 use holdfast_service::mvcc::{
@@ -25,8 +26,9 @@ pub(super) async fn range(mut call: Call) -> Result<Response> {
     let (cx, request) = call.accept::<RangeRequest>(Need::Read).await?;
     let consistency = consistency(request.serializable);
     let range = range_of(request)?;
-    match read(&mut call, &cx, Txn::of(Op::Range(range.clone())), consistency).await? {
-        Err(Failure::Rejected(Rejection::ResponseTooLarge { .. })) if listing::serves(&range) => {
+    let (txn, has_pages) = (Txn::of(Op::Range(range.clone())), listing::serves(&range));
+    match read(&mut call, &cx, txn, consistency, has_pages).await? {
+        Err(Failure::Rejected(Rejection::ResponseTooLarge { .. })) if has_pages => {
             call.reserve(0).await?;
             Box::pin(listing::reply(call, cx, range, consistency)).await
         }
@@ -58,7 +60,7 @@ pub(super) async fn txn(mut call: Call) -> Result<Response> {
     let consistency = consistency(is_serializable(&request));
     let txn = transaction(request)?;
     let result = if txn.is_read_only() {
-        read(&mut call, &cx, txn, consistency).await??
+        read(&mut call, &cx, txn, consistency, false).await??
     } else {
         let cx = call.authenticate(Need::Recent).await?;
         write(&mut call, &cx, txn).await?
@@ -67,12 +69,13 @@ pub(super) async fn txn(mut call: Call) -> Result<Response> {
 }
 
 /// Runs a read-only transaction. A large response is first only measured, and built once its memory is reserved. The
-/// outer error is the lack of that memory.
+/// outer error is the lack of that memory. If the caller `has_pages` to fall back on, a bulk response does not wait.
 async fn read(
     call: &mut Call,
     cx: &Context,
     txn: Txn,
     consistency: Consistency,
+    has_pages: bool,
 ) -> Result<std::result::Result<TxnResult, Failure>> {
     let (txn, mut room) = (Arc::new(txn), call.unreserved());
     loop {
@@ -82,6 +85,11 @@ async fn read(
             Ok(Queried::Needs(bytes)) => room = ReadLimits::READ_ONLY.bytes.min(bytes + bytes / 8),
             Ok(Queried::Done(result)) => return Ok(Ok(result)),
             Err(why) => return Ok(Err(why)),
+        }
+        call.reserve(0).await?;
+        let bytes = room * call.format.expansion();
+        if has_pages && bytes > BULK_ABOVE && !call.api.budget_for(bytes).make_room(bytes) {
+            return Ok(Err(Rejection::ResponseTooLarge { max: BULK_ABOVE }.into()));
         }
         call.reserve(room).await?;
     }

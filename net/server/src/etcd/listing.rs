@@ -1,4 +1,4 @@
-//! Sends a range without a limit that is too large to be built in memory, such as a Kubernetes list of all Pods.
+//! Sends a range that is too large to be built in the free memory, such as a Kubernetes list of all Pods.
 //!
 //! The client receives one message. It is read in pages at one revision, and each page is sent before the next is read.
 //! gRPC announces the length of a message, so there the pages are read twice.
@@ -30,7 +30,9 @@ const MESSAGE_MAX: usize = i32::MAX as usize;
 
 /// True if the records can be read in pages.
 pub(super) fn serves(range: &Range) -> bool {
-    range.limit.is_none() && range.sort_by == SortBy::Key && !range.descending
+    // The count ignores filters, so it would not show whether a limit leaves records out.
+    let is_unfiltered = range.modified == (0..=u64::MAX) && range.created == (0..=u64::MAX);
+    (range.limit.is_none() || is_unfiltered) && range.sort_by == SortBy::Key && !range.descending
 }
 
 #[derive(Clone)]
@@ -65,11 +67,12 @@ impl Pages {
     async fn next(&mut self) -> Result<Option<(RangeResponse, Reservation)>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
         let reserved = self.format.reserve(&self.api, PAGE_BYTES).await?;
-        let page = Range { limit: Some(u64::MAX), ..range.clone() };
+        let page = Range { limit: range.limit.or(Some(u64::MAX)), ..range.clone() };
         let RangeResult { records, more, .. } = self.read(page, Room::Page(PAGE_BYTES)).await?;
         let Some(last) = records.last() else { return Ok(None) };
         range.keys.start = [&last.key[..], &[0]].concat().into();
-        self.rest = more.then_some(range);
+        range.limit = range.limit.map(|limit| limit - records.len() as u64);
+        self.rest = (more && range.limit != Some(0)).then_some(range);
         let kvs = self.api.outgoing(records.into_iter().map(Record::from).collect())?;
         Ok(Some((RangeResponse { kvs, ..RangeResponse::default() }, reserved)))
     }
@@ -120,9 +123,14 @@ pub(super) async fn reply(
     let mut pages = Pages { api, cx, consistency, format, rest: None, is_pinned };
     let counted = Range { select: Select::Count, ..range.clone() };
     let RangeResult { revision, count, .. } = pages.read(counted, Room::Reserved(0)).await?;
+    let more = range.limit.is_some_and(|limit| limit < count);
     pages.rest = Some(Range { revision: range.revision.or(Some(revision)), ..range });
-    let head =
-        RangeResponse { header: call.api.header(revision), count, ..RangeResponse::default() };
+    let head = RangeResponse {
+        header: call.api.header(revision),
+        count,
+        more,
+        ..RangeResponse::default()
+    };
     let opening = pages.clone().opening(&call.api.outgoing(head)?).await?;
     let records = stream::try_unfold((pages, true), move |(mut pages, is_first)| async move {
         let Some((page, reserved)) = pages.next().await? else { return Ok::<_, Status>(None) };

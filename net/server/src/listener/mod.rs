@@ -18,6 +18,7 @@ use crate::error::ApiError;
 use crate::etcd;
 use crate::http::dispatch::Dispatch;
 use crate::limits::{Allowance, EXTRA_CONNECTIONS, Limits};
+use crate::sending::budget::BUDGET_BYTES;
 use app::App;
 use axum::Router;
 use axum::http::StatusCode;
@@ -120,7 +121,8 @@ impl Server {
         let allowed = files.connections(connections);
         let security = node.as_ref().and_then(|node| node.security().cloned());
         let security = security.filter(|security| security.plan().http());
-        let limits = Arc::new(Limits::new(connections, allowed, Arc::clone(&metrics)));
+        let bytes = node.as_ref().map_or(BUDGET_BYTES, |node| node.transfer_bytes());
+        let limits = Arc::new(Limits::new(connections, allowed, bytes, Arc::clone(&metrics)));
         let shared = Shared {
             dispatch: Arc::new(dispatch),
             etcd: node.clone().and_then(|node| etcd::api(Service::new(node), &limits)),

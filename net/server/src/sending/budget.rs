@@ -6,7 +6,7 @@
 //!
 //! A response whose size is known in advance waits for a [`Reservation`] before it is built.
 //!
-//! Invariant: the held bytes exceed the limit only if they are a single response, or by what was reserved.
+//! Invariant: the held bytes exceed the limit only by a single response, and by what was reserved.
 
 use bytes::Bytes;
 use holdfast_host::internal::LogLimiter;
@@ -23,7 +23,9 @@ const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// How long a response waits for its reservation.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(5);
-/// The size of a budget.
+/// A larger response is a bulk response.
+pub(crate) const BULK_ABOVE: usize = 8 << 20;
+/// The size of the budget of a listener without a node.
 pub(crate) const BUDGET_BYTES: usize = 64 << 20;
 
 pub(crate) struct Budget {
@@ -71,9 +73,12 @@ impl Ledger {
         if missing == 0 {
             return true;
         }
-        let mut victims: Vec<_> =
-            self.held.iter().map(|(id, held)| (held.read_at, *id, held.bytes.len())).collect();
-        victims.retain(|(read_at, ..)| now.saturating_duration_since(*read_at) >= idle);
+        let all = self.held.iter().map(|(id, held)| (held.read_at, *id, held.bytes.len()));
+        let (mut victims, active): (Vec<_>, Vec<_>) =
+            all.partition(|(read_at, ..)| now.saturating_duration_since(*read_at) >= idle);
+        // The largest bulk response does not count while it is being read, so one slow client delays nobody.
+        let exempt = active.iter().map(|(.., length)| *length).filter(|it| *it > BULK_ABOVE).max();
+        missing = missing.saturating_sub(exempt.unwrap_or(0));
         if victims.iter().map(|(.., length)| length).sum::<usize>() < missing {
             return false;
         }
@@ -98,6 +103,11 @@ impl Budget {
         let ledger = Ledger { limit, used: 0, reserved: 0, last_id: 0, held: BTreeMap::new() };
         let (turn, logged) = Default::default();
         Arc::new(Self { ledger: Mutex::new(ledger), turn, logged })
+    }
+
+    #[cfg(feature = "etcd")]
+    pub(crate) fn limit(&self) -> usize {
+        self.ledger().limit
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -243,6 +253,17 @@ mod tests {
         let sent: Vec<_> = std::iter::from_fn(|| first.chunk().expect("held")).collect();
         assert_eq!(sent.concat(), chunks(2));
         assert_eq!(four.ledger().used, 0);
+    }
+
+    #[test]
+    fn one_bulk_response_keeps_out_no_other() {
+        let (budget, start) = (Budget::new(BULK_ABOVE), Instant::now());
+        let (reserved, mut slow) = (budget.try_reserve(0).expect("empty"), Vec::new());
+        for fits in [true, false] {
+            slow.push(reserved.hold(vec![0; BULK_ABOVE + 1].into()));
+            assert_eq!(budget.ledger().make_room(BULK_ABOVE, STALLED_AFTER, start), fits);
+        }
+        assert!(slow.iter_mut().all(|it| it.chunk().is_ok()));
     }
 
     #[test]

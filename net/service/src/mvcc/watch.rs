@@ -2,22 +2,20 @@
 
 use super::rights::must_access;
 use super::{
-    Failure, Head, KeyRange, Notification, Rejection, Retention, Skips, WatchRejection,
-    WatchRequest, Watchers,
+    Failure, Head, KeyRange, Notification, Rejection, Skips, WatchRejection, WatchRequest, Watchers,
 };
 use crate::watch::{PROGRESS_EVERY, confirm_current};
 use crate::{Context, Need, Service};
 use futures_util::FutureExt;
 use futures_util::stream::{Fuse, Stream, StreamExt, unfold};
-use holdfast_controller::records::Rules;
 use holdfast_env::{timeout_at, yield_now};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::History;
-use holdfast_node::store::open_view;
+use holdfast_node::store::{open_view, scanning};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 /// What a stream without watchers takes from the node's memory for watchers, in bytes.
@@ -61,8 +59,6 @@ struct Session {
     history: Arc<History>,
     cx: Context,
     watchers: Watchers,
-    /// The cluster's rule for automatic compaction, as of the last tick.
-    retention: Retention,
     /// The newest head that this stream has seen.
     head: Head,
     /// The translation with which the watchers got their positions.
@@ -84,8 +80,7 @@ fn out_of_memory() -> Error {
 impl Session {
     fn open(service: &Service, cx: Context) -> Result<Self, Failure> {
         cx.client(Need::LocalRead)?;
-        let view = open_view(&service.node, false)?;
-        let retention = Rules::read(&view)?.retention_in(&view);
+        open_view(&service.node, false)?;
         let history = service.node.history().cloned();
         let history = history.ok_or_else(|| Error::not_ready("the store is not open"))?;
         let memory = history.reserve(STREAM_BYTES).ok_or_else(out_of_memory)?;
@@ -97,7 +92,6 @@ impl Session {
             history,
             cx,
             watchers: Watchers::with_gaps(service.history_gaps()?),
-            retention,
             next_tick: clock::instant() + PROGRESS_EVERY,
             memory,
         })
@@ -116,10 +110,6 @@ impl Session {
                 )
                 .into());
             }
-            let mut wake_at = self.next_tick;
-            if self.watchers.wanted(&self.head).is_none() {
-                wake_at = wake_at.min(self.keep_resumable());
-            }
             if let Some(notification) = self.watchers.poll(&self.head) {
                 let unused = self.memory.num_permits() - STREAM_BYTES - self.watchers.bytes();
                 drop(self.memory.split(unused));
@@ -137,17 +127,16 @@ impl Session {
                 }
             } else if clock::instant() >= self.next_tick {
                 Box::pin(self.tick()).await?;
-            } else if let Some(command) = self.sleep(commands, wake_at).await? {
+            } else if let Some(command) = self.sleep(commands).await? {
                 self.execute(command).await?;
             }
         }
     }
 
-    /// Waits for a command, a change of a watched key, or `until`. All watchers must be up to date.
+    /// Waits for a command, a change of a watched key, or the next tick. All watchers must be up to date.
     async fn sleep(
         &mut self,
         commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
-        until: Instant,
     ) -> Result<Option<WatchCommand>, Error> {
         let sleeper = self.history.sleep(self.watchers.keys(), self.head.revision);
         let stopping = |_| Error::not_ready("this node is stopping; resume at another node");
@@ -157,18 +146,12 @@ impl Session {
         let command = tokio::select! {
             biased;
             Some(command) = commands.next() => Some(command),
-            _ = timeout_at(until, sleeper.woken()) => None,
+            _ = timeout_at(self.next_tick, sleeper.woken()) => None,
         };
         let through = sleeper.through();
         self.watchers.skip(self.head.revision + 1, through);
         self.head.revision = through;
         Ok(command)
-    }
-
-    /// Returns when to call it again, at the latest.
-    fn keep_resumable(&mut self) -> Instant {
-        let pause = self.watchers.keep_resumable(&self.head, self.retention, clock::now());
-        clock::instant() + Duration::from_micros(pause).min(PROGRESS_EVERY)
     }
 
     /// The published head can be older than one that was read from the store.
@@ -188,6 +171,7 @@ impl Session {
                 } else {
                     let memory = self.history.reserve(request.bytes());
                     self.memory.merge(memory.ok_or_else(out_of_memory)?);
+                    let request = Box::pin(self.resume(request)).await?;
                     self.watchers.create(request, &self.head);
                 }
             }
@@ -195,6 +179,14 @@ impl Session {
             WatchCommand::Progress => self.watchers.request_progress(&self.head),
         }
         Ok(())
+    }
+
+    async fn resume(&self, request: WatchRequest) -> Result<WatchRequest, Failure> {
+        if request.start.is_none_or(|start| start >= self.head.floor) {
+            return Ok(request);
+        }
+        let view = open_view(&self.service.node, true)?;
+        Ok(scanning(&view, move |view| view.resume_watch(request)).await??.value?)
     }
 
     async fn deliver(&mut self, from: u64) -> Result<Option<Notification>, Failure> {
@@ -227,10 +219,6 @@ impl Session {
         if confirm_current(&self.service.node).await.is_ok() {
             self.watchers.tick(&self.head);
         }
-        let view = open_view(&self.service.node, true)?;
-        self.retention = Rules::read(&view)?.retention_in(&view);
-        // A stream that is never up to date gets here, too.
-        self.keep_resumable();
         self.next_tick = clock::instant() + PROGRESS_EVERY;
         Ok(())
     }

@@ -127,8 +127,7 @@ impl Client {
                     check_delivery(request, right.clone(), request.applied, request.begun);
                     self.rights.insert(id, right);
                 }
-                // A short retention causes progress that was not requested.
-                self.model.on_create(WatchRequest { progress: true, ..asked });
+                self.model.on_create(asked);
             }
             Notification::Events { id, ref events, .. } => {
                 world.mark("revision-watched");

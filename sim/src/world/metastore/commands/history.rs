@@ -77,7 +77,7 @@ impl World {
         let (Some(view), Some(mut draw)) = (view, self.draw_at(node)) else { return Ok(()) };
         let Some(head) = view.history()?.value else { return Ok(()) };
         if connection.to.replace((node, life)).is_none() {
-            connection.stream.reconnect(&head);
+            connection.stream.reconnect(&view, &head)?;
         }
         connection.stream.step(&mut draw, &view, &head)
     }

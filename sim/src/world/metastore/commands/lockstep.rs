@@ -257,7 +257,7 @@ impl Lockstep {
         draw.model.check_read(&view, &query, limit).map_err(violation)?;
         if let Some(head) = view.history().map_err(violation)?.value {
             if draw.choices.chance("moves", 100) {
-                stream.reconnect(&head);
+                stream.reconnect(&view, &head).map_err(violation)?;
             }
             let served = stream.step(&mut draw, &view, &head);
             served.map_err(|why| Violation { property: watching::PROPERTY, ..violation(why) })?;

@@ -3,7 +3,7 @@
 use crate::generator::Draw;
 use crate::model::{Mismatch, WatchClient};
 use holdfast_fsm::View;
-use holdfast_fsm::mvcc::{Head, Notification, Watchers};
+use holdfast_fsm::mvcc::{Head, Notification, WatchRequest, Watchers};
 use std::collections::BTreeSet;
 
 /// The name of the property that a wrong or missing notification violates.
@@ -22,9 +22,15 @@ pub(super) struct Watching {
 
 impl Watching {
     /// Continues on a new connection. Whatever the old one had queued is lost.
-    pub(super) fn reconnect(&mut self, head: &Head) {
+    pub(super) fn reconnect(&mut self, view: &View, head: &Head) -> Result<(), Mismatch> {
         (self.server, self.resumed) = (Watchers::default(), self.client.ids().len());
-        self.client.resume().into_iter().for_each(|request| self.server.create(request, head));
+        self.client.resume().into_iter().try_for_each(|request| self.create(request, view, head))
+    }
+
+    fn create(&mut self, request: WatchRequest, view: &View, head: &Head) -> Result<(), Mismatch> {
+        let resumed = view.resume_watch(request)?.value;
+        self.server.create(resumed.map_err(|why| Mismatch::Differs(why.to_string()))?, head);
+        Ok(())
     }
 
     /// Sends some requests, and then takes some or all notifications. The store has the state of
@@ -35,7 +41,7 @@ impl Watching {
         view: &View,
         head: &Head,
     ) -> Result<(), Mismatch> {
-        self.request(draw, head);
+        self.request(draw, view, head)?;
         for _ in 0..draw.one_of("pace", &[usize::MAX, usize::MAX, 0, 0, 1, 3]) {
             let notification = match (self.server.poll(head), self.server.wanted(head)) {
                 (Some(queued), _) => Some(queued),
@@ -61,12 +67,12 @@ impl Watching {
         Ok(())
     }
 
-    fn request(&mut self, draw: &mut Draw<'_>, head: &Head) {
+    fn request(&mut self, draw: &mut Draw<'_>, view: &View, head: &Head) -> Result<(), Mismatch> {
         let ids = self.client.ids();
         if ids.len() < WATCHERS_MAX && draw.choices.chance("watches", 400) {
             let request = draw.watch_request();
             self.client.on_create(request.clone());
-            self.server.create(request, head);
+            self.create(request, view, head)?;
         }
         if !ids.is_empty() && draw.choices.chance("cancels", 100) {
             let id = draw.one_of("canceled", &ids);
@@ -80,6 +86,7 @@ impl Watching {
         if draw.choices.chance("ticks", 200) {
             self.server.tick(head);
         }
+        Ok(())
     }
 
     fn mark_of(&self, notification: &Notification, head: &Head) -> Option<&'static str> {
