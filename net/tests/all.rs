@@ -53,6 +53,8 @@ mod links;
 mod locks;
 mod log_size;
 mod logins;
+#[cfg(target_os = "linux")]
+mod member_states;
 mod members;
 mod mixed;
 mod monitoring;

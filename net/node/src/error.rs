@@ -1,7 +1,7 @@
 //! The error of a request, independent of the protocol that carried it.
 
+use crate::condition::{Condition, Effect};
 use holdfast_consensus::capabilities::OlderMember;
-use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::rules::Rule;
@@ -58,7 +58,7 @@ impl Error {
     }
 
     /// States that the write may still take effect.
-    fn in_doubt(self) -> Self {
+    pub(crate) fn in_doubt(self) -> Self {
         Self { may_commit: Some(true), ..self }
     }
 
@@ -137,8 +137,7 @@ impl Error {
         match outcome {
             Outcome::NotCommitted(refusal) => Self::rejected(&refusal, write, published),
             Outcome::Unknown(refusal) if write => {
-                Self::new(Kind::Unavailable, "unavailable", in_doubt(&refusal, published))
-                    .in_doubt()
+                Condition::of(published).error(Effect::Unknown(&refusal))
             }
             Outcome::Unknown(refusal) => Self::rejected(&refusal, write, published),
             Outcome::Committed { at, .. } => {
@@ -178,56 +177,13 @@ impl Error {
             Refusal::NoAnswer => {
                 (Kind::Unavailable, "unavailable", format!("{refusal}; ask again"))
             }
-            Refusal::Stopping => (
-                Kind::Unavailable,
-                "not_ready",
-                "the node is stopping; ask another node".to_owned(),
-            ),
+            Refusal::Stopping => return Condition::Stopping.error(Effect::NotStarted),
             Refusal::NotLeader { .. } | Refusal::LostLeadership | Refusal::Deadline => {
-                (Kind::Unavailable, "unavailable", unavailable(refusal, write, published))
+                return Condition::of(published).error(Effect::None { refusal, write });
             }
         };
         Self::new(kind, code, message).not_committed()
     }
-}
-
-/// The message for a write whose outcome is unknown.
-fn in_doubt(refusal: &Refusal, published: &Published) -> String {
-    let full = published.disk_full().map(|full| format!("; meanwhile {full}")).unwrap_or_default();
-    format!(
-        "{refusal}; the write may still commit later, even after a read: repeat it only if it is idempotent, and expect a \
-         retried create to return topic_exists{full}"
-    )
-}
-
-/// The message for a call that had no effect. It names a fault of this node if there is one, and
-/// otherwise the fault of the cluster that this node sees.
-fn unavailable(refusal: &Refusal, write: bool, published: &Published) -> String {
-    let replica = published.replica.as_ref();
-    let leader = replica.and_then(|r| r.leader.map(|id| r.membership.name_of(id)));
-    let leads = replica.is_some_and(|r| r.role == RoleKind::Leader);
-    let why = match (published.disk_full(), leader) {
-        _ if replica.is_some_and(|r| r.held.is_some()) => {
-            "this member is fenced (`holdfast status` shows why): ask another node".to_owned()
-        }
-        (Some(full), Some(leader)) => format!(
-            "{leader} is the leader, but this node cannot follow: {full}; ask another node meanwhile"
-        ),
-        (None, Some(_)) if leads => {
-            "this node is the leader, but no quorum responded in time; try again".to_owned()
-        }
-        (None, Some(leader)) => match replica.and_then(|r| r.not_ready.as_ref()) {
-            Some(why) => format!("this node is not ready ({why}); ask another node"),
-            None => {
-                format!(
-                    "{leader} is the leader, but did not respond to this node in time; try again"
-                )
-            }
-        },
-        (_, None) => "this node knows no leader with a quorum; try again".to_owned(),
-    };
-    let nothing = if write { "nothing was written; " } else { "" };
-    format!("{refusal}; {nothing}{why}")
 }
 
 impl From<ReadError> for Error {
@@ -239,6 +195,7 @@ impl From<ReadError> for Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_consensus::event::RoleKind;
     use holdfast_consensus::replica::ReplicaStatus;
     use holdfast_consensus::traits::Applied;
     use holdfast_consensus::{HardState, Index, LogId, MemberId, Membership};
@@ -302,7 +259,12 @@ mod tests {
 
     #[test]
     fn unknown_outcome_mentions_a_full_disk() {
-        let text = |node: &Published| in_doubt(&Refusal::Deadline, node);
+        let text = |node: &Published| {
+            let error = Error::from_outcome(Outcome::Unknown(Refusal::Deadline), true, node);
+            assert!(error.is_in_doubt() && !error.message.contains("another node"), "{error:?}");
+            error.message
+        };
+        text(&Published::of(Phase::Stopping, None, true));
         let full = text(&follower(|r| r.no_space = Some("0 bytes".into())));
         assert!(full.contains("may still commit") && full.contains("is full: 0 bytes"), "{full}");
         assert!(!text(&follower(|_| {})).contains("full"));

@@ -7,6 +7,8 @@
 pub mod auth;
 pub mod broker;
 pub mod client;
+#[doc(hidden)]
+pub mod condition;
 pub mod config;
 #[doc(hidden)]
 pub mod error;

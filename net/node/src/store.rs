@@ -2,9 +2,10 @@
 //!
 //! The node's own tasks use these functions directly. Requests of clients reach them through the service layer.
 
+use crate::condition::{Admission, admission};
 use crate::error::Error;
+use crate::node::Node;
 use crate::node::passes::Pass;
-use crate::node::{Node, Phase, Published};
 pub use crate::reading::{Reader, reading, scanning};
 use bytes::Bytes;
 use holdfast_consensus::LogId;
@@ -89,26 +90,12 @@ pub fn committed(node: &Node, outcome: Outcome) -> Result<(LogId, Bytes), Error>
     }
 }
 
-/// Fails immediately on a node that is fenced, has no cluster or is still opening its files. Waiting for the timeout
-/// would not help the caller, and another node can serve it now.
+/// Fails immediately if waiting for the timeout would not help the caller.
 pub fn require_serving(node: &Node) -> Result<(), Error> {
-    // A client that tries several nodes needs to know which one responded.
-    let named = |why| Err(Error::not_ready(format!("{}: {why}", node.config().name)));
-    why_not_serving(&node.published()).or_else(|| node.host.displacement()).map_or(Ok(()), named)
-}
-
-fn why_not_serving(published: &Published) -> Option<String> {
-    match &published.phase {
-        Phase::Waiting(why) => {
-            return Some(format!("this node belongs to no cluster ({why}); ask another node"));
-        }
-        Phase::Starting => {
-            return Some("this node is opening its files; ask another node".to_owned());
-        }
-        Phase::Running | Phase::Stopping | Phase::Stopped(_) => {}
+    match admission(node) {
+        Admission::Serve | Admission::Impaired => Ok(()),
+        Admission::Reject(why) => Err(why),
     }
-    let reason = published.replica.as_ref()?.held.as_ref()?;
-    Some(format!("this member is fenced: {reason}; ask another node"))
 }
 
 /// The view, once it includes everything that was committed before this call.
@@ -126,19 +113,5 @@ pub fn open_view(node: &Node, after_barrier: bool) -> Result<Reader, Error> {
     match node.reader() {
         Some(view) if after_barrier || published.serves_reads() => Ok(view.clone()),
         _ => Err(Error::not_ready(published.not_ready().unwrap_or_default())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_is_starting_or_has_no_cluster_does_not_serve() {
-        let published = |phase| Published::of(phase, None, false);
-        let why = why_not_serving(&published(Phase::Starting)).expect("refused");
-        assert!(why.contains("opening its files"), "{why}");
-        assert!(why_not_serving(&published(Phase::Waiting("n2".into()))).is_some());
-        assert_eq!(why_not_serving(&published(Phase::Running)), None);
     }
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# kube-apiserver on three nodes of $HOLDFAST, under writes and a watch, while the leader is killed with SIGKILL.
-# Each node leads and is killed once, so the node that serves the watch is killed too.
+# kube-apiserver on three nodes of $HOLDFAST, under writes and a watch. No request may fail during a rolling restart
+# and the replacement of a wiped member. Then each node leads and is killed with SIGKILL once,
+# so the node that serves the watch is killed too.
 #
 #   kube_failover.sh [OBJECTS]
 #
@@ -52,6 +53,25 @@ acknowledged() { wc -l <"$work/acknowledged"; }
 reaches() { (($(acknowledged) >= $1)); }
 writes_continue() { within 60 "200 writes $1" reaches $(($(acknowledged) + 200)); }
 make_leader() { [[ $(leader) == "$1" ]] || "$HOLDFAST" cluster transfer "n$1" --endpoint "$(node_url 0)"; }
+
+stop_node() { kill -TERM "${nodes[$1]}" && wait "${nodes[$1]}"; }
+
+# The first two stop as the leader, and the third as a follower.
+for n in 0 1 2; do
+  within 30 "leadership moves" make_leader $((n % 2))
+  writes_continue "before n$n restarts"
+  stop_node $n
+  start_node $n
+  within 60 "n$n is back" all_ready
+done
+stop_node 2
+rm -r "$work/n2"
+start_node 2
+for _ in 1 2 3; do writes_continue "while n2 is empty"; done
+"$HOLDFAST" cluster replace n2 --timeout 120 --endpoint "$endpoints"
+within 60 "n2 is replaced" all_ready
+writes_continue "after the replacement"
+same "failed requests beside $(acknowledged) writes" 0 "$(tr -cd '!' <"$work/acknowledged" | wc -c)"
 
 for n in 0 1 2; do
   within 30 "leadership moves to n$n" make_leader $n

@@ -2,7 +2,7 @@
 
     kube_load.py COLLECTION_URL CA_FILE TOKEN PROGRESS_FILE
 
-It appends a line to PROGRESS_FILE for each acknowledged write.
+It appends a line to PROGRESS_FILE for each acknowledged write, and "!" for each failed write or watch.
 """
 
 import itertools
@@ -55,6 +55,8 @@ class Load:
             # Each object has one writer, so a conflict or a missing object is the store's fault.
             if error.code < 500 and error.code != 429:
                 raise
+            print(f"{method} {name} failed: {error.read()}")
+            self.progress.write(b"!")
             return False
         self.allowed[name] = {value}
         self.acknowledged.append((EVENT_OF[method], name, value and version(response)))
@@ -76,6 +78,7 @@ class Load:
                 if event["type"] == "ERROR":
                     if item["code"] < 500:
                         raise RuntimeError(f"the watch cannot resume: {item}")
+                    self.progress.write(b"!")
                     break
                 after, name = version(item), item["metadata"]["name"]
                 self.events.append((event["type"], name, after))

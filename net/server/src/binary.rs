@@ -18,6 +18,7 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::wire::{FRAME_HEADER, Frame, FrameError, FrameKind, body_len};
 use holdfast_host::clock;
 use holdfast_node::auth::PresentedCredentials;
+use holdfast_node::condition::Admission;
 use holdfast_service::pipeline::{Completions, Pipeline, Responses, rejection, weight};
 use holdfast_service::{Credentials, Service};
 use std::io::{self, Cursor};
@@ -150,7 +151,11 @@ async fn greet(
         _ if me.cluster == ClusterId::default() => {
             Some("this node belongs to no cluster yet; try another node".to_owned())
         }
-        _ => None,
+        // A client stays with the cluster that greets it first, which must not be a displaced one.
+        _ => match service.admission() {
+            Admission::Serve | Admission::Impaired => None,
+            Admission::Reject(why) => Some(why.message),
+        },
     };
     let is_rejected = problem.is_some();
     let response = match problem {

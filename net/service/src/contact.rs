@@ -7,6 +7,7 @@ use crate::{Context, Service};
 use holdfast_consensus::MemberId;
 use holdfast_env::sleep;
 use holdfast_host::clock;
+use holdfast_node::condition::{Admission, admission};
 use holdfast_node::error::Error;
 use holdfast_node::store::newest_view;
 use std::time::{Duration, Instant};
@@ -22,6 +23,11 @@ const TTL_DIVISOR: u32 = 5;
 const TIMER_SLACK: Duration = Duration::from_millis(1);
 
 impl Service {
+    /// How this member treats a request that arrives now.
+    pub fn admission(&self) -> Admission {
+        admission(&self.node)
+    }
+
     /// How long a stream tolerates lost contact.
     pub fn stream_contact_timeout(&self) -> Duration {
         STREAM_CONTACT_TIMEOUT

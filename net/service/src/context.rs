@@ -65,7 +65,7 @@ impl Context {
         let (presented, from) = (credentials.presented(), credentials.from);
         let caller = match met {
             Need::LastKnown => {
-                Box::pin(node.auth().identify_for_status(node, presented, from)).await?
+                Box::pin(freshness::identify_for_status(node, presented, from)).await?
             }
             _ => freshness::identify(node, presented, from).await?,
         };

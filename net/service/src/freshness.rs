@@ -9,16 +9,15 @@
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
-use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::caller::{Caller, Origin};
+use holdfast_node::auth::{NO_ADMINISTRATOR, PresentedCredentials};
+use holdfast_node::condition::{Admission, WRITE_AGE_MAX, admission};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store::{self, newest_view, require_serving};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Oldest state that may authorize a write. A node runs a barrier every second, so a healthy one never waits.
-const WRITE_AGE_MAX: Duration = Duration::from_secs(3);
 /// Timeout of a barrier whose caller has not asked to wait.
 pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -120,12 +119,7 @@ pub(super) async fn identify(
         Err(why) if why.code == "unauthorized" => why,
         decided => return decided,
     };
-    if !matches!(
-        presented,
-        PresentedCredentials::Token(_)
-            | PresentedCredentials::Password { .. }
-            | PresentedCredentials::Certificate(_)
-    ) {
+    if !names_a_user(presented) {
         return Err(rejected);
     }
     if let Err(why) = Box::pin(barrier(node, BARRIER_TIMEOUT)).await {
@@ -139,6 +133,31 @@ pub(super) async fn identify(
         true => Err(rejected),
         false => node.auth().identify(node, presented, from).await,
     }
+}
+
+/// Identifies a caller by the last known state. A node that may have missed its user sends it to another node.
+pub(super) async fn identify_for_status(
+    node: &Node,
+    presented: &PresentedCredentials,
+    from: Origin,
+) -> Result<Arc<Caller>, Error> {
+    let may_be_outdated = |why: &Error| {
+        why.code == "unauthorized"
+            && (names_a_user(presented) || why.message.starts_with(NO_ADMINISTRATOR))
+            && !(node.has_caught_up() && matches!(admission(node), Admission::Serve))
+    };
+    match node.auth().identify_for_status(node, presented, from).await {
+        Err(why) if may_be_outdated(&why) => Err(Error::not_ready(
+            "this node does not recognize the caller, and its list of users may be outdated; ask another node, or \
+             use --data-dir on its machine",
+        )),
+        decided => decided,
+    }
+}
+
+const fn names_a_user(presented: &PresentedCredentials) -> bool {
+    use PresentedCredentials::{Certificate, Password, Token};
+    matches!(presented, Token(_) | Password { .. } | Certificate(_))
 }
 
 /// A counter that rises whenever users, roles or tokens may have changed.

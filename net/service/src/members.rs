@@ -125,7 +125,9 @@ impl Service {
         for name in [name, successor] {
             check_name("name", name).map_err(|e| Error::invalid(e.to_string()))?;
         }
-        require_serving(node)?;
+        if !node.published().is_ending() {
+            require_serving(node)?;
+        }
         if let Some(older) = older_leader(node) {
             let why = format!(
                 "{older} leads, and runs a build that knows no such command: upgrade it first"

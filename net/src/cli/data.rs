@@ -84,7 +84,7 @@ pub(super) enum TopicCommand {
     Delete {
         /// Name of the topic
         name: String,
-        /// Delete only this incarnation, as shown by `create` and `describe`
+        /// Delete only this incarnation, as shown by `describe` and `create --json`
         #[arg(long)]
         incarnation: Option<u64>,
         #[command(flatten)]
@@ -95,7 +95,7 @@ pub(super) enum TopicCommand {
     ConfirmGone {
         /// The topic's name
         name: String,
-        /// The incarnation, as `create` and `describe` show it
+        /// The incarnation, as `describe` and `create --json` show it
         #[arg(long, allow_negative_numbers = true)]
         incarnation: u64,
         #[command(flatten)]

@@ -7,6 +7,7 @@ use super::client::connect;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::condition::IMPAIRED;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -65,7 +66,7 @@ pub(super) struct Live {
 }
 
 /// Probes the endpoints in order, each with a head start, and returns the first that responds
-/// `within` this time. If none does, returns the last error.
+/// `within` this time. An impaired node is the last resort. If none responds, returns the last error.
 pub(super) async fn race(
     endpoints: &[String],
     head_start: Duration,
@@ -75,6 +76,7 @@ pub(super) async fn race(
     let head_start = head_start.min(within / shares);
     let (mut waiting, mut probes) = (endpoints.iter(), FuturesUnordered::new());
     let mut last = timed_out(&endpoints.join(", "), within);
+    let mut impaired = None;
     let race = async {
         loop {
             if let Some(endpoint) = waiting.next() {
@@ -84,16 +86,21 @@ pub(super) async fn race(
             tokio::select! {
                 biased;
                 result = probes.next() => match result {
+                    Some(Ok(live)) if live.probe.headers.contains_key(IMPAIRED) => {
+                        impaired.get_or_insert(live);
+                    }
                     Some(Ok(live)) => return Some(live),
                     Some(Err(e)) => last = e,
                     None => return None,
                 },
                 () = sleep(head_start), if waiting.len() > 0 => {}
+                () = sleep(head_start), if waiting.len() == 0 && impaired.is_some() => return None,
             }
         }
     };
     let live = timeout(within, race).await.ok().flatten();
-    live.ok_or(last)
+    // If all are impaired, they take turns.
+    live.or_else(|| impaired.inspect(|it| demote(&it.endpoint))).ok_or(last)
 }
 
 async fn probe(endpoint: &str, within: Duration) -> Result<Live, ClientError> {

@@ -131,6 +131,7 @@ fn expired_leases_resume_and_acknowledged_events_are_deleted() {
 const PLUMBING: &[(&str, &str)] = &[
     ("new", "constructs the service"),
     ("authenticate", "precedes every generated call"),
+    ("admission", "precedes every generated write and barrier"),
     ("audit_request", "precedes every generated call"),
     ("audit_denied_key", "logs a request that a protocol has rejected"),
     ("recheck", "repeats the authentication of a request"),

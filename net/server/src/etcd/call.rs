@@ -5,7 +5,7 @@ use super::format::{Format, Message};
 use super::pacing;
 use super::receive::{self, Charge, LARGE_MAX};
 use super::status::{
-    Code, INVALID_TOKEN, NO_LEADER, NO_USER, NOT_SENT, Result, STOPPED, Status, WRONG_PASSWORD,
+    Code, INVALID_TOKEN, NO_LEADER, NO_USER, Result, STOPPED, Status, WRONG_PASSWORD,
 };
 use crate::http::guard::{Page, REFUSED, parse_authorization};
 use crate::limits::Slot;
@@ -21,6 +21,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::caller::Origin;
+use holdfast_node::condition::Admission;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::{Context, Credentials, Need};
 use http_body_util::{BodyStream, StreamBody};
@@ -35,6 +36,10 @@ static TOKEN: HeaderName = HeaderName::from_static("token");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 static GATEWAY_HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+static GO_CLIENT: HeaderName = HeaderName::from_static("client-api-version");
+
+/// How long an impaired member keeps a call of the Go client. The client's 100 attempts must outlast an election.
+const IMPAIRED_WAIT_MS: u64 = 200;
 
 pub(super) struct Call {
     pub(super) api: Arc<Api>,
@@ -43,6 +48,8 @@ pub(super) struct Call {
     pub(super) requires_leader: bool,
     /// The call has no effect, so its response can be replaced by an error.
     is_read: bool,
+    /// The caller is etcd's Go client, which tries other members automatically.
+    fails_over: bool,
     credentials: Credentials,
     page: Page,
     /// Translates the rejection of these credentials.
@@ -115,14 +122,16 @@ impl Call {
         let requires_leader = headers.get(name).is_some_and(|value| value == "true");
         // A longer deadline would keep the client at a node that has no quorum.
         let timeout_ms = headers.get(&TIMEOUT).and_then(|value| timeout_ms(value.to_str().ok()?));
+        // The result at the deadline must arrive while the client can still use it.
         let timeout_ms =
-            timeout_ms.filter(|ms| u128::from(*ms) < api.service.timeout(None).as_millis());
+            timeout_ms.map(|ms| ms - ms / 10).filter(|ms| u128::from(*ms) < api.service.timeout(None).as_millis());
         Ok(Self {
             api: Arc::clone(api),
             format,
             origin: remote.origin,
             requires_leader,
             is_read: true,
+ fails_over: headers.contains_key(&GO_CLIENT),
             rejection: match presented {
                 PresentedCredentials::Nothing => |why| NO_USER.for_credentials(why),
                 PresentedCredentials::Password { .. } => |why| WRONG_PASSWORD.for_credentials(why),
@@ -140,25 +149,41 @@ impl Call {
     }
 
     /// Rejects a unary call that requires a leader, if this node knows none.
-    pub(super) fn check_leader(&self) -> Result<()> {
-        if self.requires_leader && self.api.service.leader().1.0 == 0 {
-            Err(NO_LEADER)
-        } else {
-            Ok(())
+    fn check_leader(&self) -> Result<()> {
+        if !self.requires_leader || self.api.service.leader().1.0 != 0 {
+            return Ok(());
         }
+        Err(match self.api.service.admission() {
+            Admission::Serve | Admission::Impaired => NO_LEADER,
+            Admission::Reject(why) => why.into(),
+        })
+    }
+
+    /// A short timeout for steps without an effect, if another member is likely to serve this client sooner.
+    fn impaired_wait_ms(&self) -> Option<u64> {
+        (self.fails_over && matches!(self.api.service.admission(), Admission::Impaired))
+            .then(|| self.timeout_ms.unwrap_or(u64::MAX).min(IMPAIRED_WAIT_MS))
     }
 
     /// Authenticates the caller of a unary call. A node that has lost contact sends the client to another one.
     pub(super) async fn authenticate(&mut self, need: Need) -> Result<Context> {
         self.check_leader()?;
-        let api = Arc::clone(&self.api);
-        let lost = async {
-            Box::pin(api.service.contact_lost(api.service.stream_contact_timeout())).await
-        };
-        tokio::select! {
-            biased;
-            cx = self.identify(need) => cx,
-            why = lost => Err(Status { may_commit: Some(false), ..NOT_SENT.because(why.message) }),
+        let (api, short) = (Arc::clone(&self.api), self.impaired_wait_ms());
+        // A proposed write cannot move to another member, so an impaired one passes a barrier first.
+        let need = if short.is_some() && need == Need::Recent { Need::Current } else { need };
+        let identify = self.identify(need, short.or(self.timeout_ms));
+        api.service.while_in_contact(api.service.stream_contact_timeout(), identify).await
+    }
+
+    /// Rejects a login that another member should serve.
+    pub(super) async fn admit_login(&mut self) -> Result<()> {
+        self.check_leader()?;
+        let Some(within) = self.impaired_wait_ms().map(Duration::from_millis) else { return Ok(()) };
+        let nobody = Credentials::new(PresentedCredentials::Nothing, self.origin);
+        match self.api.service.authenticate(nobody, Need::Current, within).await {
+            Err(why) if why.kind != Kind::Unauthenticated => Err(why.into()),
+            // Only the barrier matters. The login checks the password.
+            _ => Ok(()),
         }
     }
 
@@ -175,7 +200,8 @@ impl Call {
         }
         // A stale replica may have missed that history was enabled, and clients do not retry that error.
         let need = if api.is_enabled() { need } else { Need::Current };
-        api.service.while_in_contact(contact_timeout, self.identify(need)).await.map_err(ending)
+        let identify = self.identify(need, self.timeout_ms);
+        api.service.while_in_contact(contact_timeout, identify).await.map_err(ending)
     }
 
     /// Chooses the status for the error of a stream that starts now.
@@ -185,11 +211,13 @@ impl Call {
         move |why| why.ending_stream(requires_leader && api.service.has_lost_leader(opened))
     }
 
-    async fn identify(&mut self, need: Need) -> Result<Context> {
+    /// `barrier_ms` limits the wait for a fresh replica, here and in a read.
+    async fn identify(&mut self, need: Need, barrier_ms: Option<u64>) -> Result<Context> {
         self.is_read = need < Need::Recent;
+        let timeout_ms = if self.is_read { barrier_ms } else { self.timeout_ms };
         let (service, credentials) = (&self.api.service, self.credentials.clone());
-        match service.authenticate(credentials, need, service.timeout(self.timeout_ms)).await {
-            Ok(cx) => Ok(self.page.admit(cx)?.with_timeout(self.timeout_ms)),
+        match service.authenticate(credentials, need, service.timeout(barrier_ms)).await {
+            Ok(cx) => Ok(self.page.admit(cx)?.with_timeout(timeout_ms)),
             Err(why) => Err((self.rejection)(self.note_rejection(why).not_committed())),
         }
     }
@@ -239,7 +267,9 @@ impl Call {
 
     /// The response of a unary call.
     pub(super) fn reply<M: Message>(&self, message: M) -> Result<Response> {
-        let bytes = Bytes::from(self.format.encode(&[self.api.outgoing(message)?], false));
+        let failed = |why: Status| if self.is_read { why } else { why.after_effect() };
+        let message = self.api.outgoing(message).map_err(failed)?;
+        let bytes = Bytes::from(self.format.encode(&[message], false));
         let end = self.format.success();
         if bytes.len() <= SMALL {
             let bytes = counted(bytes, &self.slot);

@@ -74,7 +74,7 @@ pub(super) async fn defragment(mut call: Call) -> Result<Response> {
 pub(super) async fn authenticate(mut call: Call) -> Result<Response> {
     let AuthenticateRequest { name, password } =
         call.format.decode(&call.read(SMALL_MAX).await?)?;
-    call.check_leader()?;
+    call.admit_login().await?;
     // The Go client logs in before it reopens a stream, and requires a leader if that renews leases.
     let service = &call.api.service;
     let contact_timeout = if call.requires_leader {

@@ -19,6 +19,12 @@ pub(super) struct Method {
 pub(super) const UNARY: &str = "unary";
 
 impl Method {
+    /// False if errors can keep their own text: the Go client repeats the call anyway, or it is meant for one member.
+    pub(super) fn needs_redirect(&self) -> bool {
+        let keep = ["KV/Range", "Maintenance/", "Cluster/", "Health/"];
+        self.kind() == UNARY && !keep.iter().any(|it| self.path.contains(it))
+    }
+
     /// Its `grpc_type` in the metrics.
     pub(super) fn kind(&self) -> &'static str {
         match self.path {

@@ -106,6 +106,20 @@ impl Status {
         Self { detail: Some(detail.into()), ..self }
     }
 
+    /// Makes the Go client send a call to the next member, if it failed without any effect and may succeed there.
+    pub(super) fn redirecting(self) -> Self {
+        if (self.code, self.may_commit) != (Code::Unavailable, Some(false)) {
+            return self;
+        }
+        let cause = self.detail.unwrap_or_else(|| self.message.into_owned());
+        Self { may_commit: Some(false), ..NOT_SENT.because(cause) }
+    }
+
+    /// The status for a write that took effect, but whose response cannot be built.
+    pub(super) fn after_effect(self) -> Self {
+        Self { may_commit: Some(true), ..TIMED_OUT.because(self.message) }
+    }
+
     /// The status with which a stream ends. The Go client does not resume after [`NO_LEADER`], so a client that
     /// requires a leader gets that only if the member `has_lost_leader` for longer than an election takes.
     pub(super) fn ending_stream(self, has_lost_leader: bool) -> Self {
@@ -194,6 +208,18 @@ impl From<Failure> for Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_call_without_any_effect_is_redirected() {
+        for may_commit in [None, Some(true), Some(false)] {
+            let status = || Status::from(Error { may_commit, ..Error::not_ready("stopping") });
+            assert_eq!(
+                status().redirecting().message == NOT_SENT.message,
+                may_commit == Some(false)
+            );
+            assert_eq!(status().after_effect().redirecting().message, TIMED_OUT.message);
+        }
+    }
 
     #[test]
     fn only_a_write_in_doubt_is_reported_as_a_timeout() {

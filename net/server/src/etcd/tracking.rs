@@ -2,7 +2,7 @@
 
 use super::format::Format;
 use super::methods::{Method, UNARY};
-use super::status::{Code, NOT_SENT, Result, Status};
+use super::status::{Code, Result, Status};
 use crate::limits::Exhausted;
 use axum::body::Body;
 use axum::response::Response;
@@ -25,8 +25,8 @@ const CANCELED: usize = 1;
 
 /// The error of a call that was not admitted. etcd's Go client sends the call to its next endpoint after it.
 pub(super) fn rejected(why: Exhausted, is_unary: bool) -> Status {
-    let status = if is_unary { NOT_SENT.because(why.to_string()) } else { expired(why) };
-    Status { may_commit: Some(false), ..status }
+    let status = Status { may_commit: Some(false), ..expired(why) };
+    if is_unary { status.redirecting() } else { status }
 }
 
 /// The error of a brief call whose time is up. It may have had an effect.
@@ -38,7 +38,7 @@ fn expired(why: Exhausted) -> Status {
 pub(super) struct Tracker {
     rpc: Arc<Rpc>,
     format: Format,
-    is_stream: bool,
+    method: &'static Method,
     started: u64,
     code: Option<usize>,
     /// The call is brief, because it has reached this limit.
@@ -52,10 +52,16 @@ impl Drop for Tracker {
 }
 
 impl Tracker {
-    pub(super) fn new(rpc: &Arc<Rpc>, method: &Method, format: Format) -> Self {
+    pub(super) fn new(rpc: &Arc<Rpc>, method: &'static Method, format: Format) -> Self {
         rpc.started();
-        let (rpc, is_stream) = (Arc::clone(rpc), method.kind() != UNARY);
-        Self { rpc, format, is_stream, started: clock::now(), code: None, brief: None }
+        Self {
+            rpc: Arc::clone(rpc),
+            format,
+            method,
+            started: clock::now(),
+            code: None,
+            brief: None,
+        }
     }
 
     pub(super) async fn follow(
@@ -67,11 +73,11 @@ impl Tracker {
             Some((at, why)) => timeout_at(at, running).await.unwrap_or_else(|_| Err(expired(why))),
             None => running.await,
         };
-        if self.is_stream && result.is_ok() {
+        if self.method.kind() != UNARY && result.is_ok() {
             return result.map(|response| response.map(|body| self.follow_stream(body, end)));
         }
         self.code = Some(result.as_ref().map_or_else(|why| why.code as usize, |_| OK));
-        result
+        result.map_err(|why| if self.method.needs_redirect() { why.redirecting() } else { why })
     }
 
     fn follow_stream(self, body: Body, end: Option<(Instant, Exhausted)>) -> Body {

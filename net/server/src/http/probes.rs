@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use holdfast_node::client::CLUSTER;
+use holdfast_node::condition::{Admission, IMPAIRED};
 use holdfast_service::Service;
 
 /// The header that advertises how a write can be retried safely. An older node would execute it
@@ -14,7 +15,9 @@ pub const RETRIES: &str = "holdfast-retries";
 /// Process-local: a node without a quorum is alive, and restarting it would not help.
 pub(super) async fn live(State(service): State<Service>) -> impl IntoResponse {
     let cluster = [(CLUSTER, service.identity().cluster.to_string())];
-    ([(RETRIES, "idempotency-key")], cluster, "alive\n")
+    let impaired =
+        (!matches!(service.admission(), Admission::Serve)).then_some([(IMPAIRED, "true")]);
+    ([(RETRIES, "idempotency-key")], cluster, impaired, "alive\n")
 }
 
 /// Ignores unknown parameters, which etcd's probes and load balancers send.

@@ -92,7 +92,7 @@ impl Drop for Withdrawal {
     }
 }
 
-/// Once a candidate's key may have been written, no error can say that the call had no effect.
+/// Once a candidate's key or lease may have been written, no error can say that the call had no effect.
 fn key_may_remain(why: Failure) -> Failure {
     match why {
         Failure::Service(error) => Error { may_commit: None, ..error }.into(),
@@ -111,15 +111,16 @@ impl Service {
     ) -> Result<(u64, Candidate), Failure> {
         let keys = oldest_candidate(&name).keys;
         self.authorize(&cx, Need::Recent, "campaign", |it| must_access(it, Access::Read, &keys))?;
-        let lease =
-            if lease == 0 { self.grant_lease(&cx, 0, DEFAULT_TTL).await?.id } else { lease };
+        let grants = lease == 0;
+        let lease = if grants { self.grant_lease(&cx, 0, DEFAULT_TTL).await?.id } else { lease };
         let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
         let put = Put { lease: Some(lease), ..Put::new(key.clone(), value) };
         // The task outlives a caller that disconnects, and its dropped result withdraws the candidate.
         let enter = holdfast_env::spawn(self.clone().enter(cx.clone(), name.clone(), put));
         let stopping =
             |_| key_may_remain(Error::not_ready("this node is stopping; try another node").into());
-        let (created, leads_at, mut withdrawal) = enter.await.map_err(stopping)??;
+        let failed = |why| if grants { key_may_remain(why) } else { why };
+        let (created, leads_at, mut withdrawal) = enter.await.map_err(stopping)?.map_err(failed)?;
         let candidate = Candidate { name, key, created, lease };
         let revision = match leads_at {
             Some(revision) => revision,
