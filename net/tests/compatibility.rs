@@ -49,7 +49,7 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
                 add,
                 INTEGER,
                 409,
-                "not backward compatible: compared with version 3 of topic t, `type` at /type of the new",
+                "backward compatible, but the change is incompatible: compared with version 3 of topic t, `type` at /type of the new",
             ),
             (alter, r#"{"compatibility": "forward"}"#, 200, ""),
             (add, INTEGER, 201, ""),
@@ -57,12 +57,13 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
                 add,
                 NUMBER,
                 409,
-                "not forward compatible: compared with the new schema, `type` at /type of version 4",
+                "forward compatible, but the change is incompatible: compared with the new schema, `type` at /type of version 4",
             ),
             (alter, r#"{"compatibility": "full"}"#, 200, ""),
             (add, r#"{"title": "id", "type": ["integer"]}"#, 201, ""),
             (add, r#"{"type": "integer", "minimum": 0}"#, 409, r#""path":"/minimum""#),
             (add, NUMBER, 409, "incompatible_schema"),
+            (add, r#"{"type": "integer", "not": false}"#, 409, r#""verdict":"unproven""#),
             (alter, r#"{"compatibility": null}"#, 200, ""),
             (add, "false", 201, r#""schema":6"#),
         ],
@@ -129,6 +130,12 @@ fn only_one_of_several_concurrent_versions_is_added() {
         statuses.sort_unstable();
         assert_eq!(statuses, [201, lost, lost], "{topic}");
     }
+    let add =
+        |n| http(dev.http + n, "POST", "/v1/topics/strict/schemas?timeout_ms=60000", b"true").1;
+    let bodies = std::thread::scope(|scope| {
+        [0, 1, 2].map(|n| scope.spawn(move || add(n))).map(|it| it.join().expect("no panic"))
+    });
+    assert!(bodies.iter().all(|it| it.contains(r#""schema":3"#)), "equal schemas: {bodies:?}");
     let once = || {
         call(&dev, "POST topics/t/schemas", &["If-Match: \"1\"", "Idempotency-Key: \"a\""], INTEGER)
     };

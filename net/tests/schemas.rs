@@ -95,6 +95,8 @@ fn ordinary_patterns_are_accepted_and_others_are_explained() {
     let topic = Topic::new();
     for (pattern, valid) in [
         ("^[^@]{1,64}@[^@]{1,255}$", "a@b"),
+        (r"^(?!^[-+.]*$)[+-]?0*\d*\.?\d*$", "1.50"),
+        (r"(?<!b)(a)\1", "aa"),
         ("^https?://.{1,2048}$", "http://x"),
         ("^\\p{Lu}\\p{L}{1,30}$", "\u{c9}mile"),
     ] {
@@ -104,8 +106,9 @@ fn ordinary_patterns_are_accepted_and_others_are_explained() {
     }
     let why = topic.rejected(&json!({ "pattern": "(" }));
     assert!(why.contains("not a valid regular expression"), "{why}");
-    let why = topic.rejected(&json!({ "patternProperties": { "(a)\\1": true } }));
-    assert!(why.contains("backreference"), "{why}");
+    topic.add(r#"{"not": {"pattern": "^(a|a(?=a)|aa)*\\1b"}}"#);
+    let found = topic.fits(&json!("a".repeat(200) + "cb").to_string());
+    assert!(found.as_ref().is_err_and(|why| why.contains("check_too_long")), "{found:?}");
 }
 
 #[test]

@@ -163,15 +163,19 @@ fn schemas_are_versioned_in_order_and_validate_documents() {
     let text = "{\"type\": \"object\",  \"required\": [\"id\"]}\n";
     let mut versions: Vec<u64> = std::thread::scope(|scope| {
         let add = |n: u16| {
+            let text = json!({ "const": n }).to_string();
             let (status, body) = http(dev.http + n % 3, "POST", path, text.as_bytes());
             assert_eq!(status, 201, "{body}");
             json(&body)["schema"].as_u64().expect("a number")
         };
-        let writers: Vec<_> = (0..9).map(|n| scope.spawn(move || add(n))).collect();
+        let writers: Vec<_> = (0..8).map(|n| scope.spawn(move || add(n))).collect();
         writers.into_iter().map(|writer| writer.join().expect("added")).collect()
     });
     versions.sort_unstable();
-    assert_eq!(versions, (2..=10).collect::<Vec<_>>());
+    assert_eq!(versions, (2..=9).collect::<Vec<_>>());
+    assert_eq!(http(dev.http, "POST", path, text.as_bytes()).0, 201);
+    let again = fed(&dev, &["schema", "add", "orders"], r#"{"required":["id"],"type":"object"}"#);
+    assert!(stdout(&again).contains("already has this schema as version 10"), "{again:?}");
     let listed = dev.json(&["schema", "list", "orders", "--linearizable", "--json"]);
     assert_eq!(listed["schemas"].as_array().map(Vec::len), Some(10), "{listed}");
     let shown = dev.run(&["schema", "show", "orders", "--linearizable"]);

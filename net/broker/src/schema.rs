@@ -7,7 +7,8 @@ pub(crate) struct Schema(Result<Validator, String>);
 
 impl Schema {
     pub(crate) fn compile(document: &[u8]) -> Self {
-        // Holdfast treats `format` as an annotation when it compares two versions.
+        // Holdfast treats `format` as an annotation when it compares two versions. The default pattern engine supports
+        // look-around, as Holdfast does, and rejects a record that needs too much backtracking.
         let options = jsonschema::options().should_validate_formats(false);
         let document = serde_json::from_slice(document).map_err(|why| why.to_string());
         Self(document.and_then(|it| options.build(&it).map_err(|why| why.to_string())))

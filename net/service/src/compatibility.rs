@@ -1,7 +1,7 @@
 //! Decides whether one JSON Schema accepts every document that another accepts.
 //!
-//! The comparison is conservative: success is a proof, and a failure only means that no proof was found. It is
-//! deterministic, and its steps and depth are bounded.
+//! The comparison is conservative: success is a proof, and a failure shows incompatibility only if it has a
+//! counterexample. It is deterministic, and its steps and depth are bounded.
 
 mod document;
 mod prover;
@@ -24,6 +24,8 @@ pub(crate) struct Obstacle {
     pub path: String,
     /// A predicate for the keyword, such as "is stricter".
     pub why: String,
+    /// A document that only the narrow schema accepts, if one was found.
+    pub counterexample: Option<String>,
 }
 
 /// An [`Obstacle`] before its path is known.
@@ -32,6 +34,15 @@ struct Gap<'a> {
     keyword: &'a str,
     at: &'a Value,
     reason: Reason<'a>,
+    /// The narrow subschema that was compared, and the first step towards it as an index into the prover's places.
+    own: &'a Value,
+    place: Option<usize>,
+}
+
+impl<'a> Gap<'a> {
+    fn new(keyword: &'a str, at: &'a Value, own: &'a Value) -> Self {
+        Self { keyword, at, reason: Reason::Stricter, own, place: None }
+    }
 }
 
 #[derive(Copy, Clone)]
@@ -42,6 +53,7 @@ enum Reason<'a> {
     /// The narrow schema does not constrain this part of a document at all.
     Unconstrained,
     Changed,
+    Overlaps,
     Unsupported(&'static str),
     TooComplex,
 }
@@ -58,22 +70,35 @@ pub(crate) fn require_subset(
             keyword: "$schema".to_owned(),
             path: String::new(),
             why: format!("cannot be read, because the schema is not valid JSON: {e}"),
+            counterexample: None,
         })
     };
     let (narrow, wide) = (parse(narrow, true)?, parse(wide, false)?);
     if narrow == wide {
         return Ok(());
     }
-    let mut proof = || prover::prove(Document::new(&narrow)?, Document::new(&wide)?, steps);
-    proof().map_err(|Gap { keyword, at, reason }| {
+    let proof = match (Document::new(&narrow), Document::new(&wide)) {
+        (Ok(narrow), Ok(wide)) => prover::prove(narrow, wide, steps),
+        (Err(gap), _) | (_, Err(gap)) => Err((gap, None)),
+    };
+    proof.map_err(|(Gap { keyword, at, reason, .. }, counterexample)| {
         let in_narrow = path(&narrow, at);
         Obstacle {
             in_narrow: in_narrow.is_some(),
             keyword: keyword.to_owned(),
             path: in_narrow.or_else(|| path(&wide, at)).unwrap_or_default(),
             why: reason.text(),
+            counterexample,
         }
     })
+}
+
+/// True if two schemas differ at most in white space, key order and number format.
+pub(crate) fn is_same_schema(a: &[u8], b: &[u8]) -> bool {
+    // Parsing may round an integer of 19 digits.
+    let is_exact = |text: &[u8]| text.split(|it| !it.is_ascii_digit()).all(|it| it.len() < 19);
+    let parse = |text| document::parse(text).ok().filter(|_| is_exact(text));
+    a == b || parse(a).is_some_and(|a| Some(a) == parse(b))
 }
 
 impl Reason<'_> {
@@ -88,7 +113,8 @@ impl Reason<'_> {
                  additionalProperties is false)"
                     .to_owned()
             }
-            Self::Changed => "differs in a way that cannot be shown to be compatible".to_owned(),
+            Self::Changed => "differs".to_owned(),
+            Self::Overlaps => "has alternatives that may overlap (make their tag a required property)".to_owned(),
             Self::Unsupported(why) => format!("cannot be compared: {why}"),
             Self::TooComplex => "is too complex to compare".to_owned(),
         }

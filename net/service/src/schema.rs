@@ -1,7 +1,7 @@
 //! Checks documents against the JSON Schemas of topics.
 //!
 //! The author of a schema decides what it costs, so each job runs in a child process with limits on CPU time and
-//! memory. References to other documents are rejected and never fetched, and patterns match in linear time.
+//! memory. References to other documents are rejected and never fetched.
 
 #[cfg(feature = "schemas")]
 mod evaluate;

@@ -6,9 +6,10 @@ use super::{Consistency, Context, Read, Service, page_size};
 use crate::schema::{self, require_usable, valid_json};
 use bytes::Bytes;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
-use holdfast_fsm::rules;
+use holdfast_fsm::command::kind;
 use holdfast_fsm::topics::{AddSchema, TopicAnswer, TopicCommand};
 use holdfast_fsm::view::{Schema, WholeTopic};
+use holdfast_fsm::{View, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::error::{Error, Kind};
@@ -36,6 +37,9 @@ struct SchemaListed {
 
 #[derive(Serialize, JsonSchema)]
 pub struct SchemaAdded {
+    /// The schema was already the latest version, so nothing was added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub existed: bool,
     pub incarnation: u64,
     pub index: u64,
     pub name: String,
@@ -73,7 +77,8 @@ impl Readable {
 }
 
 impl Service {
-    /// Adds a version. The entity tag in `preconditions` is the latest version, or zero if there is none.
+    /// Adds a version, unless it equals the latest. The entity tag in `preconditions` is the latest version,
+    /// or zero if there is none.
     pub async fn add_schema(
         &self,
         cx: &Context,
@@ -101,14 +106,19 @@ impl Service {
                 incarnation,
                 document: document.clone(),
             });
-            let checked = Vec::from_iter(is_conditional.then(|| checks::state(topic)));
+            // Naming the latest version keeps concurrent requests from adding a schema twice. It needs a newer entry
+            // type, whose first use would prevent a downgrade.
+            let is_used =
+                |view: &View| view.newest_type().is_ok_and(|it| it >= kind::CHECKED_TOPIC);
+            let is_checked = is_conditional || self.node.view().is_some_and(is_used);
+            let checked = Vec::from_iter(is_checked.then(|| checks::state(topic)));
             CheckedCommand { checked, ..TopicOperation::Topic(add).into() }
         };
         match self.write_topic(cx, &write, require_usable(&self.node, &document), command).await? {
-            (at, TopicAnswer::SchemaAdded { incarnation, schema }) => {
-                Ok(SchemaAdded { incarnation, index: at.index.0, name, schema })
+            (at, TopicAnswer::SchemaAdded { incarnation, schema }, existed) => {
+                Ok(SchemaAdded { existed, incarnation, index: at.index.0, name, schema })
             }
-            (_, other) => Err(rejected(&name, other)),
+            (_, other, _) => Err(rejected(&name, other)),
         }
     }
 

@@ -106,7 +106,11 @@ pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {
             let tag = if_latest.map(|number| HeaderValue::try_from(format!("\"{number}\"")));
             let tag = tag.transpose().map_err(|e| Failure::usage(e.to_string()))?;
             let answer = expect_success(ask_if(&client, request, tag).await?)?;
-            let text = format!("added version {} to topic {topic}", answer.json()["schema"]);
+            let version = &answer.json()["schema"];
+            let text = match answer.json()["existed"] == true {
+                true => format!("topic {topic} already has this schema as version {version}"),
+                false => format!("added version {version} to topic {topic}"),
+            };
             done(&client, &answer, &text);
         }
         SchemaCommand::List { topic, client, read } => list(&topic, &client, &read).await?,

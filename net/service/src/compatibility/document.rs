@@ -9,7 +9,7 @@ pub(super) type Types = u8;
 pub(super) const OBJECT: Types = 1;
 pub(super) const ARRAY: Types = 2;
 pub(super) const STRING: Types = 4;
-const INTEGER: Types = 8;
+pub(super) const INTEGER: Types = 8;
 pub(super) const NUMBER: Types = INTEGER | 16;
 const BOOLEAN: Types = 32;
 const NULL: Types = 64;
@@ -100,7 +100,7 @@ pub(super) fn members(keyword: Option<&Value>) -> impl Iterator<Item = (&String,
 }
 
 fn unsupported<'a>(keyword: &'a str, at: &'a Value, why: &'static str) -> Gap<'a> {
-    Gap { keyword, at, reason: Reason::Unsupported(why) }
+    Gap { reason: Reason::Unsupported(why), ..Gap::new(keyword, at, &TRUE) }
 }
 
 impl<'a> Document<'a> {
@@ -197,7 +197,34 @@ impl<'a> Document<'a> {
     pub(super) fn get(self, node: &'a Value, keyword: &str) -> Option<&'a Value> {
         let is_hidden =
             self.draft < Draft::Y2019 && keyword != "$ref" && node.get("$ref").is_some();
-        node.get(keyword).filter(|_| !is_hidden)
+        let is_annotation = match keyword {
+            "if" => self.draft == Draft::Six,
+            "contentEncoding" | "contentMediaType" => self.draft != Draft::Seven,
+            _ => false,
+        };
+        node.get(keyword).filter(|_| !is_hidden && !is_annotation)
+    }
+
+    /// Lists of schemas. A value that `node` accepts matches at least one schema of each list.
+    pub(super) fn cases(self, node: &'a Value) -> impl Iterator<Item = &'a [Value]> {
+        let target = node.get("$ref").and_then(|reference| self.resolve(reference));
+        let parts = target.into_iter().chain(items(self.get(node, "allOf")));
+        let alternatives = ["anyOf", "oneOf"].map(|keyword| items(self.get(node, keyword)));
+        parts.map(std::slice::from_ref).chain(alternatives).filter(|all| !all.is_empty())
+    }
+
+    /// The schema of a property. `None` if that depends on a pattern.
+    pub(super) fn property(self, node: &'a Value, name: &str) -> Option<&'a Value> {
+        let other = || {
+            node.get("patternProperties")
+                .is_none()
+                .then(|| self.schema(node, "additionalProperties"))
+        };
+        self.schema(node, "properties").get(name).or_else(other)
+    }
+
+    pub(super) fn item(self, node: &'a Value, index: usize) -> Option<&'a Value> {
+        self.tuple(node).map(|(first, rest)| first.get(index).unwrap_or(rest))
     }
 
     /// The subschema in a keyword. An absent one accepts everything.
@@ -207,8 +234,11 @@ impl<'a> Document<'a> {
 
     /// A list that contains every valid value, if the schema has one.
     pub(super) fn values(self, node: &'a Value) -> Option<&'a [Value]> {
+        static FEW: [Value; 3] = [Value::Null, Value::Bool(false), Value::Bool(true)];
+        let few =
+            || (named_types(self.get(node, "type")?) & !(NULL | BOOLEAN) == 0).then_some(&FEW[..]);
         let listed = || self.get(node, "enum")?.as_array().map(Vec::as_slice);
-        self.get(node, "const").map(std::slice::from_ref).or_else(listed)
+        self.get(node, "const").map(std::slice::from_ref).or_else(listed).or_else(few)
     }
 
     /// The types that the schema's own keywords allow.

@@ -37,6 +37,14 @@ const CHANGES: &str = r##"
 {"items":{"$ref":"#/$defs/a"},"$defs":{"a":{"maximum":1}}} | {"items":{"maximum":1}} | -
 {"items":{"$ref":"#"},"maxItems":1} | {"items":{"$ref":"#"},"maxItems":2} | /maxItems
 {"$schema":"http://json-schema.org/draft-07/schema#","items":[{}],"additionalItems":false} | {"$schema":"http://json-schema.org/draft-07/schema#","items":[{},{}],"additionalItems":false} | /additionalItems
+{"$schema":"http://json-schema.org/draft-07/schema#","items":[{"pattern":"a"}],"maxItems":1} | {"items":{"pattern":"a"}} | /maxItems
+{"enum":["a",2]} | {"maxLength":1,"minimum":2,"multipleOf":2} | /enum
+{"type":"boolean"} | {"oneOf":[{"const":true},{"const":false}]} | -
+{"type":"integer","exclusiveMinimum":0} | {"type":"integer","minimum":1} | -
+{"oneOf":[{"const":1},{"const":2}]} | {"oneOf":[{"const":1},{"const":2},{"const":3}]} | /oneOf
+{"type":"object","required":["a"]} | {"type":"object","oneOf":[{"required":["a"]},{"additionalProperties":false}]} | /required
+{"type":"number","oneOf":[{"minimum":1},{"maximum":5}]} | {"oneOf":[{"type":"null"},{"minimum":1},{"maximum":5}]} | /type
+{"type":"object","oneOf":[{"properties":{"k":{"const":1}}},{"properties":{"k":{"const":2}}}]} | {"oneOf":[{"properties":{"k":{"const":1}}},{"properties":{"k":{"const":2}}},{"properties":{"k":{"const":3}}}]} | /oneOf
 "##;
 
 #[test]
@@ -57,7 +65,6 @@ fn schemas_that_cannot_be_analysed_are_compatible_only_with_themselves() {
         (json!({ "items": { "$dynamicRef": "#a" } }), "$dynamicRef"),
         (json!({ "items": { "$id": "other", "items": { "$ref": "#" } } }), "$id"),
         (json!({ "$schema": "http://json-schema.org/draft-04/schema#" }), "$schema"),
-        (json!({ "$schema": "http://json-schema.org/draft-07/schema#" }), "$schema"),
     ] {
         assert_eq!(subset(&schema, &schema), Ok(()));
         let obstacle = subset(&schema, &json!(true)).expect_err("it is not analysed");
@@ -84,6 +91,27 @@ fn steps_and_depth_are_bounded() {
     assert_eq!(subset(&shared(1), &shared(2)), Ok(()));
 }
 
+#[test]
+fn a_change_in_a_recursive_union_is_proven_or_refuted() {
+    for keyword in ["anyOf", "oneOf"] {
+        let schema = |operators: &[&str]| {
+            let all = Value::from_iter((0..30).map(|n| json!({ "$ref": format!("#/$defs/{n}") })));
+            let kind = |n: usize| {
+                let of =
+                    if n < 29 { json!({ keyword: all }) } else { json!({ "enum": operators }) };
+                let id = json!({ "type": "string", "pattern": "^a" });
+                let properties = json!({ "id": id, "of": of, "tag": { "const": n } });
+                json!({ "type": "object", "required": ["id", "of", "tag"], "properties": properties })
+            };
+            json!({ keyword: all, "$defs": Value::from_iter((0..30).map(|n| (n.to_string(), kind(n)))) })
+        };
+        let (old, new) = (schema(&["<"]), schema(&["<", ">"]));
+        assert_eq!(subset(&old, &new), Ok(()));
+        let obstacle = subset(&new, &old).expect_err("an operator is lost");
+        assert!(obstacle.why.contains('>') && obstacle.counterexample.is_some(), "{obstacle:?}");
+    }
+}
+
 /// A seeded generator over a small vocabulary, so that schemas and documents often match.
 struct Random(u64);
 
@@ -107,7 +135,9 @@ impl Random {
 
     fn document(&mut self, depth: usize) -> Value {
         match self.below(if depth == 0 { 1 } else { 4 }) {
-            0 | 1 => self.json(r#"null true 0 1 1.0 1.5 2 3 4 "" "a" "b" "ab" "aab" [] {}"#),
+            0 | 1 => {
+                self.json(r#"null true false 0 0.5 1 1.0 1.5 2 3 4 "" "a" "b" "ab" "aab" [] {}"#)
+            }
             2 => self.some(1, |it| it.document(depth - 1)),
             _ => self.some(1, |it| (it.pick("a b ab"), it.document(depth - 1))),
         }
@@ -116,8 +146,80 @@ impl Random {
     fn schema(&mut self, depth: usize) -> Value {
         match self.below(12) {
             0 => self.json("true false"),
+            1 if depth > 0 => {
+                json!({ self.pick("anyOf oneOf"): [{ "$ref": "#/$defs/y" }, self.schema(0)] })
+            }
             _ => self.some(1, |it| it.keyword(depth)),
         }
+    }
+
+    /// A schema from so few keywords that two independent ones are often related.
+    fn themed(&mut self, theme: &'static str) -> Value {
+        let member = |it: &mut Self| match it.pick(theme) {
+            union @ ("anyOf" | "oneOf") => (union, it.some(1, Self::variant)),
+            keyword => (keyword, it.value(keyword, 2)),
+        };
+        self.some(1, member)
+    }
+
+    /// An alternative of a union, as a generator of schemas would write it.
+    fn variant(&mut self) -> Value {
+        if self.below(4) == 0 {
+            return self.themed("type const enum enum minimum $ref oneOf");
+        }
+        let tag = self
+            .json(r##"{"const":1} {"const":1.0} {"enum":[1,"a"]} {"type":"null"} {"$ref":"#"}"##);
+        let mut model = self.json(r#"{} {"additionalProperties":false} {"additionalProperties":false,"patternProperties":{"b$":{}}}"#);
+        model["type"] = self.json(r#""object" "object" ["object","null"]"#);
+        model["properties"] = json!({ self.pick("a a b"): tag, self.pick("a a b"): tag });
+        model["required"] = self.value("required", 0);
+        model
+    }
+
+    fn draft(&mut self) -> Value {
+        let draft = self.pick("draft/2020-12 draft/2020-12 draft/2019-09 draft-07 draft-06");
+        let scheme = if draft.contains('/') { "https" } else { "http" };
+        format!("{scheme}://json-schema.org/{draft}/schema").into()
+    }
+
+    /// Two versions of a schema.
+    fn change(&mut self) -> (Value, Value) {
+        const THEMES: [&str; 7] = [
+            "oneOf",
+            "oneOf anyOf",
+            "type const enum minimum exclusiveMaximum maxLength multipleOf",
+            "type minimum exclusiveMinimum maximum exclusiveMaximum",
+            "items prefixItems maxItems",
+            "const properties additionalProperties required propertyNames items uniqueItems",
+            "if else contains minContains contentEncoding dependentRequired $ref",
+        ];
+        let theme = THEMES.get(self.below(10));
+        let defs = json!({ "x": self.schema(1), "y": self.schema(0) });
+        let [mut old, mut new] = [(); 2].map(|()| match theme {
+            Some(theme) => self.themed(theme),
+            None => self.some(1, |it| it.keyword(2)),
+        });
+        if let Some(Value::Array(all)) = old.get_mut("oneOf")
+            && let Some(first) = all.first()
+        {
+            // Two alternatives that differ only in their properties.
+            let mut twin = first.clone();
+            let properties = twin.get_mut("properties").and_then(Value::as_object_mut);
+            properties.into_iter().flatten().for_each(|it| *it.1 = json!({ "const": 2 }));
+            all.extend((twin != *first && self.below(2) == 0).then_some(twin));
+        }
+        (old["$defs"], old["$schema"]) = (defs.clone(), self.draft());
+        (new["$defs"], new["$schema"]) = (defs, self.draft());
+        if theme.is_none() || self.below(2) == 0 {
+            let draft = if self.below(3) == 0 { self.draft() } else { old["$schema"].clone() };
+            new = old.clone();
+            new["$schema"] = draft;
+            if let Some(Value::Array(all)) = new.get_mut("oneOf").filter(|_| self.below(2) == 0) {
+                all.push(self.variant());
+            }
+            (0..=self.below(3)).for_each(|_| self.mutate(&mut new));
+        }
+        (old, new)
     }
 
     fn keyword(&mut self, depth: usize) -> (&'static str, Value) {
@@ -136,13 +238,14 @@ impl Random {
         let schema = |it: &mut Self| it.schema(depth.saturating_sub(1));
         match keyword {
             "type" => self.json(
-                r#""null" "integer" "number" "string" "array" "object" ["integer","string"] ["object","array"]"#,
+                r#""null" "boolean" "integer" "number" "string" "array" "object" ["integer","string"] ["object","array"]"#,
             ),
             "enum" => self.some(1, |it| it.document(0)),
             "const" => self.document(1),
             "required" => self.json(r#"[] ["a"] ["b"] ["a","b"]"#),
             "dependentRequired" => self.json(r#"{"a":["b"]} {"b":["a"]}"#),
             "pattern" | "title" => self.pick("^a b$").into(),
+            "contentEncoding" => "base64".into(),
             "uniqueItems" => self.json("true false"),
             "multipleOf" => self.json("0.5 1 2 4"),
             "$ref" => self.pick("# #/$defs/x #/$defs/x #/$defs/y").into(),
@@ -188,23 +291,26 @@ impl Random {
 
 #[test]
 fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
-    const SEEDS: u64 = 3000;
+    const SEEDS: u64 = 10_000;
     let (mut accepted, mut rejected, mut valid, mut widened) = (0, 0, 0, 0);
     for seed in 0..SEEDS {
         let random = &mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let mut old: Value = random.some(1, |it| it.keyword(2));
-        old["$defs"] = json!({ "x": random.schema(1), "y": random.schema(0) });
-        let draft = random.pick("draft/2020-12 draft/2020-12 draft/2019-09 draft-07 draft-06");
-        let scheme = if draft.contains('/') { "https" } else { "http" };
-        old["$schema"] = format!("{scheme}://json-schema.org/{draft}/schema").into();
-        let mut new = old.clone();
-        (0..=random.below(3)).for_each(|_| random.mutate(&mut new));
-        let compile = |schema| Schema::compile(schema, 1 << 16).map(|compiled| (schema, compiled));
+        let (old, new) = random.change();
+        let compile =
+            |schema| Schema::compile(schema, 1 << 16, false).map(|compiled| (schema, compiled));
         let (Ok(old), Ok(new), true) = (compile(&old), compile(&new), old != new) else { continue };
         let documents = Vec::from_iter((0..60).map(|_| random.document(2)));
         for (narrow, wide) in [(&old, &new), (&new, &old)] {
-            if subset(narrow.0, wide.0).is_err() {
-                rejected += 1;
+            if let Err(obstacle) = subset(narrow.0, wide.0) {
+                if let Some(text) = obstacle.counterexample {
+                    let text = text
+                        .replace("a string that matches ^a", "a")
+                        .replace("a string that matches b$", "b");
+                    let document = serde_json::from_str(&text).expect("JSON");
+                    let refutes = narrow.1.is_valid(&document) && !wide.1.is_valid(&document);
+                    assert!(refutes, "seed {seed}: {text} for {} and {}", narrow.0, wide.0);
+                    rejected += 1;
+                }
                 continue;
             }
             accepted += 1;
@@ -216,7 +322,7 @@ fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
         }
     }
     let counts =
-        format!("{accepted} accepted, {rejected} rejected, {valid} valid, {widened} widened");
+        format!("{accepted} accepted, {rejected} refuted, {valid} valid, {widened} widened");
     println!("{counts}");
     assert!(accepted > SEEDS / 2 && rejected > SEEDS / 4, "{counts}");
     assert!(valid > 10 * SEEDS && widened > SEEDS, "{counts}");

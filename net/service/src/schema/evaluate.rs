@@ -3,8 +3,9 @@
 use super::{Job, Misfit, Outcome, Unchecked, numbers};
 use holdfast_explain::schema::Schema;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
-/// Most patterns in a schema.
+/// Most distinct patterns in a schema.
 pub(super) const PATTERNS_MAX: usize = 200;
 /// Longest reason that is returned, in bytes.
 const WHY_MAX: usize = 500;
@@ -18,15 +19,20 @@ pub(super) enum Stage {
 }
 
 /// Runs a job with patterns of at most `pattern_size` bytes, and reports each stage that it reaches.
-pub(super) fn evaluate(job: &Job, pattern_size: usize, reached: impl Fn(Stage)) -> Outcome {
+pub(super) fn evaluate(
+    job: &Job,
+    pattern_size: usize,
+    may_backtrack: bool,
+    reached: impl Fn(Stage),
+) -> Outcome {
     let parse =
         |text: &[u8]| serde_json::from_slice(text).map_err(|e| Unchecked::Failed(e.to_string()));
     let schema: Value = parse(&job.schema)?;
-    if patterns(&schema) > PATTERNS_MAX {
+    if patterns(&schema).len() > PATTERNS_MAX {
         return Err(Unchecked::Schema(format!("it has more than {PATTERNS_MAX} patterns")));
     }
-    let validator =
-        Schema::compile(&schema, pattern_size).map_err(|why| Unchecked::Schema(shortened(why)))?;
+    let validator = Schema::compile(&schema, pattern_size, may_backtrack)
+        .map_err(|why| Unchecked::Schema(shortened(why)))?;
     let Some(text) = &job.document else { return Ok(None) };
     reached(Stage::Validating);
     if let Some(number) = numbers::inexact(&schema, &job.schema, text) {
@@ -37,20 +43,20 @@ pub(super) fn evaluate(job: &Job, pattern_size: usize, reached: impl Fn(Stage)) 
         return Ok(None);
     }
     reached(Stage::Explaining);
-    Ok(validator.first_error(&document).map(|(at, why)| Misfit { at, why: shortened(why) }))
+    let error = validator.first_error(&document).map_err(|_| Unchecked::TooLong)?;
+    Ok(error.map(|(at, why)| Misfit { at, why: shortened(why) }))
 }
 
-/// Counts the regular expressions anywhere in a schema.
-fn patterns(schema: &Value) -> usize {
+/// The regular expressions anywhere in a schema. The library compiles each only once.
+fn patterns(schema: &Value) -> BTreeSet<&str> {
     match schema {
-        Value::Array(items) => items.iter().map(patterns).sum(),
+        Value::Array(items) => items.iter().flat_map(patterns).collect(),
         Value::Object(members) => {
-            let own = usize::from(members.contains_key("pattern"));
-            let named = members.get("patternProperties").and_then(Value::as_object);
-            own + named.map_or(0, serde_json::Map::len)
-                + members.values().map(patterns).sum::<usize>()
+            let named = schema["patternProperties"].as_object().into_iter().flatten();
+            let own = named.map(|(name, _)| name.as_str()).chain(schema["pattern"].as_str());
+            own.chain(members.values().flat_map(patterns)).collect()
         }
-        _ => 0,
+        _ => BTreeSet::new(),
     }
 }
 

@@ -59,7 +59,7 @@ fn in_process(job: &Job) -> Outcome {
             limit_time(IN_PROCESS_WITHIN);
         }
     };
-    let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, reached));
+    let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, false, reached));
     catch_unwind(run).unwrap_or_else(|panic| {
         Err(match panic.is::<DeadlineExceeded>() {
             true => Unchecked::TooLong,
@@ -96,6 +96,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_cannot_be_checked_within_bounds_is_refused() {
+        let numbered = |n: usize| json!({ "pattern": n.to_string() });
+        assert_eq!(check(json!({ "allOf": vec![numbered(0); 999] }), None).await, Ok(None));
         for bad in [
             json!({ "type": "text" }),
             json!({ "$ref": "http://127.0.0.1:1/schema.json" }),
@@ -103,7 +105,7 @@ mod tests {
             json!({ "pattern": "(" }),
             json!({ "pattern": "(a)\\1" }),
             json!({ "pattern": "((a{100}){100}){100}" }),
-            json!({ "allOf": vec![json!({ "pattern": "a" }); PATTERNS_MAX + 1] }),
+            json!({ "allOf": Value::from_iter((0..=PATTERNS_MAX).map(numbered)) }),
         ] {
             let found = check(bad.clone(), None).await;
             assert!(matches!(found, Err(Unchecked::Schema(_))), "{bad}: {found:?}");

@@ -46,7 +46,7 @@ const CHECK: Budget = Budget { compile_seconds: 3, mib: 64 };
 ///
 /// Call this first in `main`. `Some` means that this process was such a child and has finished: return the exit
 /// code. Without this call, schemas are handled in the node's process, where only validation time is limited and
-/// patterns must be small.
+/// patterns must be small, without look-around or backreferences.
 #[must_use]
 pub fn schema_worker() -> Option<ExitCode> {
     if std::env::args_os().nth(1).is_none_or(|first| first != ARGUMENT) {
@@ -126,7 +126,7 @@ fn supervise(job: Job) -> io::Result<Outcome> {
     spawn_thread(move || {
         // Sending fails only while the process exits.
         let reached = |stage| drop(report.send(Progress::Reached(stage)));
-        let outcome = evaluate(&job, PATTERN_SIZE, reached);
+        let outcome = evaluate(&job, PATTERN_SIZE, true, reached);
         drop(report.send(Progress::Done(outcome)));
     })?;
     let (mut stage, mut cpu_limit) = (None, Duration::from_secs(budget.compile_seconds));

@@ -4,18 +4,21 @@
 //! compatibility, the child must accept every document that the parent accepts. The state machine rejects a command that
 //! omits one of these topics, or that names a state which has changed.
 
-use crate::compatibility::{Obstacle, require_subset};
+use crate::compatibility::{Obstacle, is_same_schema, require_subset};
 use crate::read::PAGE;
 use bytes::Bytes;
 use holdfast_fsm::View;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_fsm::policy::{Compatibility, TopicPolicy};
 use holdfast_fsm::topics::{AddSchema, TopicCommand};
-use holdfast_fsm::view::WholeTopic;
+use holdfast_fsm::view::{Schema, WholeTopic};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::auth::topics::may;
 use holdfast_node::error::{Error, Kind};
+
+/// Longest counterexample that a message quotes, in bytes.
+const EXAMPLE_MAX: usize = 400;
 
 /// A schema, and what a message calls it. `None` if the caller may not read it.
 struct Version {
@@ -50,6 +53,18 @@ pub(crate) fn state(topic: &WholeTopic) -> TopicState {
 fn with_link(view: &View, state: TopicState) -> Result<TopicState, Error> {
     let attachment = view.link(&state.name)?.value.map_or(0, |link| link.stamp.incarnation);
     Ok(TopicState { attachment, ..state })
+}
+
+/// The topic and its latest version, if the command would add that version again.
+pub(crate) fn repeated(
+    view: &View,
+    add: &AddSchema,
+) -> Result<Option<(WholeTopic, Schema)>, Error> {
+    let found = view.schema(&add.name, None)?.value.and_then(|(topic, it)| Some((topic, it?)));
+    Ok(found.filter(|(topic, latest)| {
+        topic.topic.stamp.incarnation == add.incarnation
+            && is_same_schema(&latest.document, &add.document)
+    }))
 }
 
 /// Runs the comparisons of a command. A missing topic is left for the state machine to report.
@@ -114,10 +129,10 @@ impl Checker<'_> {
         {
             let remedy = "change the schema, or the topic's compatibility setting";
             if policy.compatibility != Compatibility::Forward {
-                require(steps, &old, &new, "the schema is not backward compatible", remedy)?;
+                require(steps, &old, &new, "the schema must be backward compatible", remedy)?;
             }
             if policy.compatibility != Compatibility::Backward {
-                require(steps, &new, &old, "the schema is not forward compatible", remedy)?;
+                require(steps, &new, &old, "the schema must be forward compatible", remedy)?;
             }
         }
         let mut after = None;
@@ -168,17 +183,20 @@ fn require(
     let Err(obstacle) = require_subset(&narrow.document, &wide.document, steps) else {
         return Ok(());
     };
+    let Obstacle { in_narrow, keyword, path, why, counterexample } = obstacle;
     let error = |why| Error::new(Kind::Conflict, "incompatible_schema", why);
     let (Some(narrow), Some(wide)) = (&narrow.label, &wide.label) else {
         return Err(error(format!(
             "{problem}, and you may not read the linked topic's schema; ask an administrator"
         )));
     };
-    let Obstacle { in_narrow, keyword, path, why } = obstacle;
+    let verdict = if counterexample.is_some() { "incompatible" } else { "unproven" };
+    let example = counterexample.filter(|it| it.len() <= EXAMPLE_MAX);
+    let example = example.map(|it| format!("; only {narrow} accepts {it}")).unwrap_or_default();
     let (within, other) = if in_narrow { (narrow, wide) } else { (wide, narrow) };
     let at = if path.is_empty() { "the root" } else { &path };
     let why = format!(
-        "{problem}: compared with {other}, `{keyword}` at {at} of {within} {why}; {remedy}"
+        "{problem}, but the change is {verdict}: compared with {other}, `{keyword}` at {at} of {within} {why}{example}; {remedy}"
     );
-    Err(error(why).with("keyword", keyword).with("path", path))
+    Err(error(why).with("keyword", keyword).with("path", path).with("verdict", verdict))
 }

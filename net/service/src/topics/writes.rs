@@ -14,7 +14,7 @@ use crate::schema::require_usable;
 use crate::write::Proposal;
 use crate::{Context, Need, Service, settled};
 use bytes::Bytes;
-use holdfast_consensus::LogId;
+use holdfast_consensus::{Index, LogId};
 use holdfast_env as env;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::command::kind;
@@ -235,10 +235,10 @@ impl Service {
             CheckedCommand { policy, ..TopicOperation::Topic(alter).into() }
         };
         match self.write_topic(cx, &write, change, command).await? {
-            (at, TopicAnswer::Altered { incarnation, version }) => {
+            (at, TopicAnswer::Altered { incarnation, version }, _) => {
                 Ok(TopicAltered { incarnation, index: at.index.0, name, version })
             }
-            (_, other) => Err(rejected(&name, other)),
+            (_, other, _) => Err(rejected(&name, other)),
         }
     }
 
@@ -270,14 +270,16 @@ impl Service {
     }
 
     /// Proposes the command that `command` builds from the topic and from the result of `prepare`, and audits the
-    /// result. `prepare` runs only if the caller has the right and no earlier attempt was answered.
+    /// result. `prepare` runs only if the caller has the right and no earlier attempt was answered. The flag in the result
+    /// is true if the command repeats the latest schema, and was therefore not proposed.
     pub(crate) async fn write_topic<T>(
         &self,
         cx: &Context,
         write: &TopicWrite<'_>,
         prepare: impl Future<Output = Result<T, Error>>,
         command: impl Fn(&WholeTopic, &T) -> CheckedCommand,
-    ) -> Result<(LogId, TopicAnswer), Error> {
+    ) -> Result<(LogId, TopicAnswer, bool), Error> {
+        let mut existed = false;
         let TopicWrite { action, name, access, preconditions, tagged, ticket } = *write;
         let attempts = async {
             let deadline = cx.deadline(&self.node);
@@ -292,10 +294,22 @@ impl Service {
                     Lookup::Topic(topic) => topic,
                 };
                 require_conditions(preconditions, tagged, &topic)?;
-                match self
-                    .propose_topic(cx, ticket, command(&topic, &prepared), deadline.left_ms())
-                    .await?
-                {
+                let command = command(&topic, &prepared);
+                if let TopicOperation::Topic(TopicCommand::AddSchema(add)) = &command.operation {
+                    let (incarnation, add) = (add.incarnation, add.clone());
+                    let view = newest_view(&self.node, deadline.left_ms()).await?;
+                    let found = scanning(&view, move |view| checks::repeated(view, &add)).await??;
+                    if let Some((topic, latest)) = found {
+                        require_conditions(preconditions, tagged, &topic)?;
+                        existed = true;
+                        let at = LogId { index: Index(latest.added), ..LogId::default() };
+                        return Ok((
+                            at,
+                            TopicAnswer::SchemaAdded { incarnation, schema: latest.version },
+                        ));
+                    }
+                }
+                match self.propose_topic(cx, ticket, command, deadline.left_ms()).await? {
                     (
                         _,
                         TopicAnswer::WrongVersion { .. }
@@ -312,7 +326,7 @@ impl Service {
         let audit = self.audit(cx, [format!("{action} {name}").into()]);
         let result = attempts.await;
         audit.finish(&result);
-        result
+        result.map(|(at, answer)| (at, answer, existed))
     }
 
     /// Reads the topic after a barrier, and requires `access` to it.

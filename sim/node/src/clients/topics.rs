@@ -232,13 +232,16 @@ fn require_compatible(model: &Model, link: &AttachChild) -> Result<(), Rejection
     if !is_new || !both.iter().any(|it| model.policy(it).checks_schemas()) {
         return Ok(());
     }
-    let (keyword, path) =
+    let (keyword, path, verdict) =
         match [parent, child].map(|of| SCHEMAS.iter().position(|it| of.document == it)) {
             [Some(parent), Some(child)] if parent <= child => return Ok(()),
-            [Some(_), Some(_)] => ("type", "/type"),
-            _ => ("$schema", ""),
+            [Some(_), Some(_)] => ("type", "/type", "incompatible"),
+            _ => ("$schema", "", "unproven"),
         };
-    Err(("incompatible_schema".to_owned(), json!({ "keyword": keyword, "path": path })))
+    Err((
+        "incompatible_schema".to_owned(),
+        json!({ "keyword": keyword, "path": path, "verdict": verdict }),
+    ))
 }
 
 impl Write {

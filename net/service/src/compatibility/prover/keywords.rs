@@ -1,13 +1,15 @@
 //! The rule for each keyword of the wide schema.
 
-use super::{Proof, Prover};
+use super::{Key, Proof, Prover, has_only, target};
 use crate::compatibility::document::{
-    ANY, ARRAY, NUMBER, OBJECT, STRING, Types, items, members, named_types, type_of,
+    ANY, ARRAY, Document, INTEGER, NUMBER, OBJECT, STRING, Types, items, members, named_types,
+    type_of,
 };
 use crate::compatibility::{Gap, Reason};
 use serde_json::Value;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
+use std::ptr;
 
 /// The types whose values a keyword can reject. Annotations and unknown keywords reject none.
 pub(super) fn constrained_types(keyword: &str) -> Types {
@@ -32,8 +34,19 @@ pub(super) fn constrained_types(keyword: &str) -> Types {
     }
 }
 
+/// A subschema of either document.
+type Located<'a> = (Document<'a>, &'a Value);
+
+pub(super) fn is_bound(keyword: &str) -> bool {
+    ["min", "max", "exclusive"].iter().any(|it| keyword.starts_with(it))
+}
+
+pub(super) fn is_lower(keyword: &str) -> bool {
+    keyword.starts_with("min") || keyword == "exclusiveMinimum"
+}
+
 /// Compares two numbers. `None` if they differ by less than a float can show.
-fn compare(a: &Value, b: &Value) -> Option<Ordering> {
+pub(super) fn compare(a: &Value, b: &Value) -> Option<Ordering> {
     let (a, b) = (a.as_number()?, b.as_number()?);
     match (a.as_i128(), b.as_i128()) {
         (Some(a), Some(b)) => Some(a.cmp(&b)),
@@ -69,8 +82,8 @@ impl<'a> Prover<'a> {
                     own == Some(at) || divisors.is_some_and(|(a, b)| a.is_multiple_of(b)),
                 );
             }
-            _ if ["min", "max", "exclusive"].iter().any(|it| keyword.starts_with(it)) => {
-                return stricter_unless(self.is_bounded(a, keyword, at));
+            _ if is_bound(keyword) => {
+                return stricter_unless(self.is_bounded(a, types, keyword, at));
             }
             "anyOf" | "oneOf" => return self.alternatives(a, types, gap),
             "not" => own.is_some_and(|own| self.is_superset(own, at)),
@@ -98,10 +111,18 @@ impl<'a> Prover<'a> {
     }
 
     /// True if `a` has this lower or upper bound, or a tighter one.
-    fn is_bounded(&self, a: &'a Value, keyword: &str, bound: &Value) -> bool {
-        let is_lower = keyword.starts_with("min") || keyword == "exclusiveMinimum";
-        let order = |name| {
-            let order = compare(self.narrow.get(a, name)?, bound)?;
+    fn is_bounded(&self, a: &'a Value, types: Types, keyword: &str, bound: &Value) -> bool {
+        let is_lower = is_lower(keyword);
+        // For integers, an exclusive bound is the next inclusive one.
+        let next = || {
+            let (name, step) =
+                if is_lower { ("exclusiveMinimum", 1) } else { ("exclusiveMaximum", -1) };
+            Some(i32::try_from(self.narrow.get(a, name)?.as_i64()?).ok()?.checked_add(step)?.into())
+        };
+        let next: Option<Value> = next().filter(|_| types == INTEGER);
+        let order = |name: &str| {
+            let implied = next.as_ref().filter(|_| !name.starts_with("exclusive"));
+            let order = compare(self.narrow.get(a, name).or(implied)?, bound)?;
             Some(if is_lower { order } else { order.reverse() })
         };
         order(keyword).is_some_and(Ordering::is_ge)
@@ -144,78 +165,160 @@ impl<'a> Prover<'a> {
     /// are not evaluated, so any name may match any pattern.
     fn properties(&mut self, a: &'a Value, b: &'a Value, gap: Gap<'a>) -> Proof<'a> {
         let (Gap { keyword, at, .. }, narrow, wide) = (gap, self.narrow, self.wide);
-        let undeclared = |it: &mut Self, kinds: &[&str], schema| {
+        let undeclared = |it: &mut Self, kinds: &[&str], key, schema| {
             for kind in kinds {
                 for (name, own) in members(narrow.get(a, kind)) {
                     // `additionalProperties` does not apply to the names and patterns that `b` declares.
                     let is_declared =
                         || wide.get(b, kind).is_some_and(|all| all.get(name).is_some());
                     if !(it.spend(1) && keyword == "additionalProperties" && is_declared()) {
-                        it.subset(own, ANY, schema, keyword)?;
+                        it.part(Key::Name(name), own, schema, gap)?;
                     }
                 }
             }
-            it.subset(narrow.schema(a, "additionalProperties"), ANY, schema, keyword)
+            it.part(Key::Name(key), narrow.schema(a, "additionalProperties"), schema, gap)
         };
         let kinds =
             &["patternProperties", "properties"][..if keyword == "properties" { 1 } else { 2 }];
         if keyword == "additionalProperties" {
-            return undeclared(self, kinds, at);
+            return undeclared(self, kinds, "undeclared", at);
         }
         members(Some(at)).try_for_each(|(name, schema)| {
             match narrow.get(a, keyword).and_then(|all| all.get(name)) {
-                Some(own) => self.subset(own, ANY, schema, keyword),
-                None => undeclared(self, kinds, schema),
+                Some(own) => self.part(Key::Name(name), own, schema, gap),
+                None => undeclared(self, kinds, name, schema),
             }
         })
     }
 
     fn items(&mut self, a: &'a Value, b: &'a Value, gap: Gap<'a>) -> Proof<'a> {
+        let most = self.narrow.get(a, "maxItems").and_then(|it| it.as_u64()?.try_into().ok());
         let tuples = self.narrow.tuple(a).zip(self.wide.tuple(b));
         let (a, b) = tuples.ok_or(Gap { reason: Reason::Changed, ..gap })?;
-        (0..=a.0.len().max(b.0.len())).try_for_each(|at| {
-            self.subset(a.0.get(at).unwrap_or(a.1), ANY, b.0.get(at).unwrap_or(b.1), gap.keyword)
+        (0..=a.0.len().max(b.0.len())).take(most.unwrap_or(usize::MAX)).try_for_each(|at| {
+            self.part(Key::Index(at), a.0.get(at).unwrap_or(a.1), b.0.get(at).unwrap_or(b.1), gap)
         })
     }
 
-    /// `anyOf` and `oneOf`. The two are the same if no value matches two alternatives.
+    /// `anyOf` and `oneOf`.
     fn alternatives(&mut self, a: &'a Value, types: Types, gap: Gap<'a>) -> Proof<'a> {
         let (own, all) = (items(self.narrow.get(a, gap.keyword)), items(Some(gap.at)));
-        let failure = Err(Gap { reason: Reason::Changed, ..gap });
-        if own.len() == all.len() && own.iter().zip(all).all(|(a, b)| self.is_equivalent(a, b)) {
+        let mut pairs = own.iter().zip(all);
+        let is_aligned = match gap.keyword {
+            "oneOf" => own.len() == all.len() && pairs.all(|(a, b)| self.is_equivalent(a, b)),
+            _ => {
+                (1..=all.len()).contains(&own.len())
+                    && pairs.all(|(a, b)| self.subset(a, types, b, "anyOf").is_ok())
+            }
+        };
+        if is_aligned {
             return Ok(());
         }
-        let mut pairs =
-            all.iter().enumerate().flat_map(|(at, x)| all[..at].iter().map(move |y| (x, y)));
-        if gap.keyword == "oneOf" && !pairs.all(|(x, y)| self.are_disjoint(x, y, types, true)) {
-            return failure;
+        // The caller splits a plain union.
+        let is_union = has_only(a, "anyOf") || has_only(a, "oneOf");
+        let whole = if is_union { Err(gap) } else { self.choose(a, types, &[], gap) };
+        if whole.is_ok() || gap.keyword == "anyOf" || own.is_empty() {
+            return whole;
         }
-        let mut is_accepted = |types| all.iter().any(|b| self.subset(a, types, b, "").is_ok());
-        let mut each_type = (0..Types::BITS).map(|bit| types & 1 << bit).filter(|it| *it != 0);
-        if each_type.all(&mut is_accepted) { Ok(()) } else { failure }
+        own.iter().try_for_each(|a| self.choose(a, types, own, gap))
     }
 
-    /// True if no value of these types matches both wide schemas. They must differ in type, in their listed values, or,
-    /// with `descends`, in one of these ways in a required property.
-    fn are_disjoint(&mut self, x: &'a Value, y: &'a Value, types: Types, descends: bool) -> bool {
-        let wide = self.wide;
-        let [x, y] = [x, y].map(|it| it.get("$ref").and_then(|to| wide.resolve(to)).unwrap_or(it));
-        let lists = [x, y].map(|it| wide.values(it));
-        if !self.spend(lists.iter().map(|it| 1 + it.map_or(0, <[Value]>::len)).product()) {
-            return false;
-        }
-        let common = types & wide.types(x) & wide.types(y);
-        // Other values can be equal although their text differs.
-        let differs =
-            |it: &Value, all: &[Value]| (it.is_string() || it.is_boolean()) && !all.contains(it);
-        if common == 0 || matches!(lists, [Some(x), Some(y)] if x.iter().all(|it| differs(it, y))) {
-            return true;
-        }
-        let property = |of, name: &Value| wide.get(of, "properties")?.get(name.as_str()?);
-        let differs_in = |name| {
-            let both = property(x, name).zip(property(y, name));
-            self.spend(1) && both.is_some_and(|(x, y)| self.are_disjoint(x, y, ANY, false))
+    /// Finds an alternative that accepts the values of `a`, for each type. In a `oneOf`, no other may match them. The
+    /// values are known to match none of the `siblings` but `a`.
+    fn choose(
+        &mut self,
+        a: &'a Value,
+        types: Types,
+        siblings: &'a [Value],
+        gap: Gap<'a>,
+    ) -> Proof<'a> {
+        let (narrow, wide, own) = (self.narrow, self.wide, target(self.narrow, a));
+        let gap = Gap { own, ..gap };
+        self.nested(own, gap, |_| Ok(()))?;
+        let types = types & narrow.types(own);
+        (0..Types::BITS).map(|bit| types & 1 << bit).filter(|it| *it != 0).try_for_each(|types| {
+            let mut rivals = Vec::from_iter(items(Some(gap.at)));
+            rivals.retain(|b| !self.are_disjoint((narrow, own), (wide, b), types, true));
+            if rivals.len() > 1
+                && let Some((name, tag)) = siblings.iter().find_map(|it| self.tag(own, it))
+            {
+                let mut differs =
+                    |other| self.are_disjoint((narrow, tag), (wide, other), ANY, false);
+                rivals.retain(|b| !wide.property(target(wide, b), name).is_some_and(&mut differs));
+            }
+            let mut failure = None;
+            for &b in &rivals {
+                let proof = self.subset(own, types, b, gap.keyword);
+                let is_excluded = |other: &&'a Value| {
+                    ptr::eq(*other, b)
+                        || self.are_disjoint((wide, b), (wide, other), types, true)
+                        || siblings.iter().any(|it| !ptr::eq(it, a) && self.is_superset(it, other))
+                };
+                if proof.is_ok() && (gap.keyword == "anyOf" || rivals.iter().all(is_excluded)) {
+                    return Ok(());
+                }
+                failure = proof.map_or_else(
+                    |gap| failure.or(Some(gap)),
+                    |()| Some(Gap { reason: Reason::Overlaps, ..gap }),
+                );
+            }
+            Err(failure.unwrap_or(gap))
+        })
+    }
+
+    /// The only property in which two alternatives of a narrow `oneOf` differ, and its schema in `a`. A value without
+    /// it would match both, so it is required even if it has a default.
+    fn tag(&mut self, a: &'a Value, sibling: &'a Value) -> Option<(&'a String, &'a Value)> {
+        let b = target(self.narrow, sibling);
+        (self.spend(1) && self.spend(a.to_string().len() / 16)).then_some(())?;
+        let rest = |of| {
+            members(Some(of))
+                .filter(|it| !matches!(&**it.0, "properties" | "title" | "description"))
         };
-        descends && common == OBJECT && items(wide.get(x, "required")).iter().any(differs_in)
+        let (own, other) =
+            (self.narrow.get(a, "properties")?.as_object()?, b["properties"].as_object()?);
+        (rest(a).eq(rest(b)) && own.keys().eq(other.keys())).then_some(())?;
+        let mut different = own.iter().filter(|(name, schema)| other[*name] != **schema);
+        different.next().filter(|_| different.next().is_none())
+    }
+
+    /// True if no value of these types matches both schemas. They must differ in type, in a listed value, or, with
+    /// `descends`, in one of these ways in a property that either requires.
+    fn are_disjoint(
+        &mut self,
+        x: Located<'a>,
+        y: Located<'a>,
+        types: Types,
+        descends: bool,
+    ) -> bool {
+        let [x, y] = [x, y].map(|(of, node)| (of, target(of, node)));
+        let listed = [x, y].map(|(of, node)| of.values(node).map_or(0, <[Value]>::len));
+        let found = self.deeper((listed[0] + listed[1]) / 4, |it| {
+            let types = types & x.0.types(x.1) & y.0.types(y.1);
+            types == 0
+                || [(x, y), (y, x)].into_iter().any(|((of, node), other)| {
+                    let is_rejected = |value| it.accepts(other.0, other.1, value) == Some(false);
+                    if of.values(node).is_some_and(|all| all.iter().all(is_rejected)) {
+                        return true;
+                    }
+                    let required =
+                        items(of.get(node, "required").filter(|_| descends && types == OBJECT));
+                    required.iter().filter_map(Value::as_str).any(|name| {
+                        let both = of.property(node, name).zip(other.0.property(other.1, name));
+                        it.spend(1)
+                            && both.is_some_and(|(x, y)| {
+                                it.are_disjoint((of, x), (other.0, y), ANY, false)
+                            })
+                    })
+                })
+                || {
+                    // Splitting only one side keeps the search from visiting each pair twice.
+                    let (x, y) = if x.0.cases(x.1).next().is_some() { (x, y) } else { (y, x) };
+                    x.0.cases(x.1).any(|all| {
+                        all.iter().all(|case| it.are_disjoint((x.0, case), y, types, descends))
+                    })
+                }
+        });
+        found == Some(true)
     }
 }
