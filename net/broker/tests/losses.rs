@@ -104,6 +104,18 @@ impl Play {
         self.cluster.start(2);
         self.cluster.committed(2);
         self.come_back(news, &["accepted records of refunds", "the cursor of retries"])?;
+        if !self.guard {
+            // The node reports the swept directory as missing, and recreates it only on request.
+            let give_up = || {
+                self.cluster.call(
+                    1,
+                    "POST",
+                    "/v1/partitions/invoices/0/move?to=n1&lost=true",
+                    &Value::Null,
+                )
+            };
+            self.cluster.eventually("it is recreated", || give_up()["forced_at"].as_u64());
+        }
         let ends = [(1, "invoices"), (2, "retries"), (2, "refunds")];
         Some([0, 1, 2].map(|loss| self.lost(ways[loss], ends[loss], loss)))
     }
