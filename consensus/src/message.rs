@@ -315,6 +315,6 @@ pub enum Outcome {
 pub enum SendLane {
     /// Small and timely: votes, heartbeats, replies, reads.
     Urgent,
-    /// Entries, forwards and snapshot chunks.
+    /// Entries, forwards and snapshot chunks. Deliver them in order: reordering is safe, but looks like a loss.
     Bulk,
 }

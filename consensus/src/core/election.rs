@@ -469,7 +469,7 @@ impl Core {
         let Role::Follower(follower) = &mut self.role else { return };
         // If this member voted for another candidate, wait for that election's result.
         let voted = shared.hard().voted_for.filter(|voted| *voted != shared.config.member);
-        if shared.leader.is_none() && voted.is_some() {
+        if shared.leader.is_none() && (voted.is_some() || shared.now < shared.backoff_until) {
             return;
         }
         if candidate_last < shared.log.last()

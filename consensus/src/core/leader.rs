@@ -292,8 +292,7 @@ impl Leader {
 
     /// Returns the time at which `check_timers` must run next.
     pub(crate) fn deadline(&self, shared: &Shared) -> Option<Micros> {
-        let stall =
-            shared.disk.oldest_pending_at().map(|at| at.saturating_add(shared.stall_timeout()));
+        let stall = shared.stall_deadline();
         let heartbeat = (!self.peers.is_empty()).then_some(self.heartbeat_at);
         let quorum = (!shared.is_sole_voter()).then(|| self.quorum_deadline(shared));
         let transfer = self.transfer.as_ref().map(|t| t.deadline);
@@ -470,7 +469,7 @@ impl Leader {
 impl Core {
     /// Steps down when `blocks_commit` is true, and tells the most suitable voter to campaign. This
     /// member delays its own next campaign so that it does not win again. A message from a new
-    /// leader ends the delay, and so does a pre-vote request from a voter with an older log.
+    /// leader ends the delay.
     pub(crate) fn step_down_and_transfer(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         leader.send_timeout_now_to_best(&mut self.shared);
@@ -479,6 +478,7 @@ impl Core {
         if let Role::Follower(follower) = &mut self.role {
             follower.deadline =
                 self.shared.now + CAMPAIGN_BACKOFF_TIMEOUTS * self.shared.config.election_max;
+            self.shared.backoff_until = follower.deadline;
         }
     }
 }

@@ -67,11 +67,21 @@ pub(crate) struct Progress {
     /// the peer is low on space, because the peer then drops entries itself and the link is not at
     /// fault.
     missed_appends: u32,
+    /// The rounds of the recent heartbeats that asked for entries which they may have overtaken.
+    overtaking: VecDeque<u64>,
+    /// How many of those were rejected since `matched` advanced or a loss was found.
+    overdue: u32,
 }
 
 /// The number of consecutive missed appends after which the link is assumed to drop entries. Each
 /// miss takes at least the minimum election timeout, so this is over a second by default.
 const MISSED_APPENDS_MAX: u32 = 8;
+/// A link that delivers less than this per election timeout cannot be told from one that drops entries.
+const SLOWEST_BYTES: usize = 1 << 10;
+/// The length of [`Progress::overtaking`]. It covers a round trip of as many election timeouts.
+const OVERTAKING_MAX: usize = 64;
+/// A probe has few entries, because they are sent again if a heartbeat ends it first.
+const PROBE_BYTES: usize = 4 << 10;
 
 /// The leader state that is needed to send an append.
 #[derive(Debug)]
@@ -106,6 +116,8 @@ impl Progress {
             low_disk: false,
             catch_up: CatchUp::new(next.prev(), now),
             missed_appends: 0,
+            overtaking: VecDeque::new(),
+            overdue: 0,
         }
     }
 
@@ -133,8 +145,10 @@ impl Progress {
 
     /// True if the peer replies but does not receive entries. The link may be dropping large
     /// messages or all bulk traffic.
-    pub(crate) const fn misses_entries(&self) -> bool {
-        self.missed_appends >= MISSED_APPENDS_MAX
+    pub(crate) fn misses_entries(&self) -> bool {
+        let transit = self.inflight.front().map_or(0, |(_, weight)| weight / SLOWEST_BYTES);
+        let overdue = self.overdue.saturating_sub(u32::try_from(transit).unwrap_or(u32::MAX));
+        self.missed_appends.saturating_add(overdue) >= MISSED_APPENDS_MAX
     }
 
     /// Describes a violation of this struct's invariants, given the leader's last entry.
@@ -180,10 +194,11 @@ impl Progress {
         let log = &cx.shared.log;
         let Some(prev) = log.id_at(self.next.prev()) else { return self.offer_snapshot(to, cx) };
         let entries = if self.next >= log.cached_from() {
-            log.cached(self.next, log.last().index, cx.shared.config.append_bytes)
+            log.cached(self.next, log.last().index, cx.shared.config.append_bytes.min(PROBE_BYTES))
         } else {
             Entries::empty()
         };
+        let entries = if entries.weight() > PROBE_BYTES { Entries::empty() } else { entries };
         self.state = ProgressState::Probe { sent: true };
         self.send(to, prev, entries, cx);
     }
@@ -231,8 +246,19 @@ impl Progress {
     /// Sends one AppendEntries request. The commit index is not capped at the peer's log, so the
     /// peer can tell how far it lags.
     fn send(&mut self, to: MemberId, prev: LogId, entries: Entries, cx: &mut SendContext<'_>) {
-        *cx.round += 1;
         let lane = if entries.is_empty() { SendLane::Urgent } else { SendLane::Bulk };
+        self.send_on(lane, to, prev, entries, cx);
+    }
+
+    fn send_on(
+        &mut self,
+        lane: SendLane,
+        to: MemberId,
+        prev: LogId,
+        entries: Entries,
+        cx: &mut SendContext<'_>,
+    ) {
+        *cx.round += 1;
         let end = entries.last().unwrap_or(prev).index;
         let commit = cx.shared.commit();
         self.commit_sent = self.commit_sent.max(commit.min(end));
@@ -251,7 +277,10 @@ impl Progress {
     ///
     /// Its `prev` is normally `matched`, because a heartbeat may overtake entries in flight and
     /// must not be rejected for that. While probing or stalled, `prev` is the entry before `next`,
-    /// so that a rejection reveals lost messages.
+    /// so that a rejection reveals missing entries.
+    ///
+    /// Invariant: entries are sent again only after a message that travelled behind them was
+    /// rejected. Any other rejection may only show that the link is slow.
     pub(crate) fn heartbeat(&mut self, to: MemberId, cx: &mut SendContext<'_>) {
         let now = cx.shared.now;
         let stalled = !self.inflight.is_empty()
@@ -273,6 +302,11 @@ impl Progress {
         }
         let prev = unconfirmed.unwrap_or(self.matched);
         self.send(to, prev, Entries::empty(), cx);
+        if stalled && unconfirmed.is_some() {
+            self.overtaking.truncate(OVERTAKING_MAX - 1);
+            self.overtaking.push_front(*cx.round);
+            self.send_on(SendLane::Bulk, to, prev, Entries::empty(), cx);
+        }
     }
 
     /// Reads older entries from the log, one request at a time.
@@ -389,7 +423,7 @@ impl Progress {
         self.down_after_round = self.down_after_round.filter(|last| round <= *last);
         self.low_disk = low_disk;
         if low_disk {
-            self.missed_appends = 0;
+            (self.missed_appends, self.overdue) = (0, 0);
         }
     }
 
@@ -406,7 +440,7 @@ impl Progress {
         let mut stop = None;
         if id.index > self.matched.index {
             self.matched = id;
-            self.missed_appends = 0;
+            (self.missed_appends, self.overdue) = (0, 0);
             self.advanced_at = shared.now;
             while self.inflight.front().is_some_and(|(last, _)| *last <= id.index) {
                 self.inflight_bytes -= self.inflight.pop_front().map_or(0, |(_, weight)| weight);
@@ -450,8 +484,13 @@ impl Progress {
             shared.mark("stale-rejection");
             return;
         }
+        if self.overtaking.contains(&reply_round) {
+            self.overdue = self.overdue.saturating_add((!self.low_disk).into());
+            return;
+        }
         if !self.low_disk && !self.inflight.is_empty() {
-            self.missed_appends = self.missed_appends.saturating_add(1);
+            let missed = std::mem::take(&mut self.overdue).max(1);
+            self.missed_appends = self.missed_appends.saturating_add(missed);
         }
         let highest = conflict.prev.index.0;
         let lowest = self.matched.index.next().0;

@@ -75,6 +75,8 @@ pub(crate) struct Shared {
     pub(crate) quorum_reported_at: Option<Micros>,
     /// When a connection reset from the leader last triggered fast failover.
     pub(crate) fast_failover_at: Option<Micros>,
+    /// This member stepped down because its entries did not arrive, and lets the others campaign first until then.
+    pub(crate) backoff_until: Micros,
     /// The last pre-vote request that leader stickiness rejected, kept for fast failover.
     pub(crate) deferred_pre_vote: Option<DeferredPreVote>,
     /// True after a fatal error. All further input is rejected.
@@ -127,6 +129,7 @@ impl Shared {
             leaderless_since: now,
             quorum_reported_at: None,
             fast_failover_at: None,
+            backoff_until: 0,
             deferred_pre_vote: None,
             stopped: false,
             announce_commit: commit > Index(0),

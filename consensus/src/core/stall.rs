@@ -57,16 +57,20 @@ fn p99(times: impl ExactSizeIterator<Item = Micros>) -> Micros {
 impl Shared {
     /// How long a write may be outstanding: the longer of an election timeout and four times the
     /// 99th percentile, but at most the configured limit.
-    pub(crate) fn stall_timeout(&self) -> Micros {
+    fn stall_timeout(&self) -> Micros {
         let adaptive = self.disk.times().p99().saturating_mul(STALL_FACTOR);
         self.config.election_max.max(adaptive).min(self.config.write_stall)
     }
 
-    /// True if the oldest pending write has exceeded that time.
+    /// When the oldest pending write exceeds that time. A sole voter has no limit, because nobody
+    /// could take over.
+    pub(crate) fn stall_deadline(&self) -> Option<Micros> {
+        let oldest = self.disk.oldest_pending_at().filter(|_| !self.is_sole_voter());
+        oldest.map(|at| at.saturating_add(self.stall_timeout()))
+    }
+
     pub(crate) fn write_stalled(&self) -> bool {
-        self.disk
-            .oldest_pending_at()
-            .is_some_and(|at| self.now.saturating_sub(at) >= self.stall_timeout())
+        self.stall_deadline().is_some_and(|at| self.now >= at)
     }
 }
 

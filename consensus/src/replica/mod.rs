@@ -38,6 +38,7 @@ mod retention;
 mod ship;
 mod snapshot;
 mod start;
+mod window;
 
 use crate::comparison::DigestReport;
 use crate::core::Core;
@@ -589,6 +590,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn on_message(&mut self, from: MemberId, message: Message) {
+        if let Some(shipping) = self.shipping.get_mut(&from) {
+            shipping.last_contact = shipping.last_contact.max(self.now);
+        }
         if let Some(report) = DigestReport::of(&message) {
             return self.on_digest_report(from, report);
         }

@@ -10,6 +10,8 @@
 //! there is no leader. They carry the reserved term [`LENT`].
 
 use super::Replica;
+use super::ship::STALL_TIMEOUT;
+use super::window::WINDOW_BYTES;
 use crate::event::{Event, RoleKind};
 use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
@@ -19,8 +21,9 @@ use crate::reconcile::Mismatch;
 use crate::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, StateMachine};
 use crate::types::{Index, LogId, MemberId, Micros, SnapshotMeta, Term, TransferId};
 use bytes::Bytes;
+use std::collections::VecDeque;
 
-/// Abort a transfer after this long without a chunk or an offer.
+/// Abort a transfer after this long without a chunk or an offer, unless the sender still leads. Its link may be slow.
 const SENDER_TIMEOUT: Micros = 10_000_000;
 
 /// A repair snapshot may replace a transfer whose sender has been silent for this long. This is
@@ -33,10 +36,8 @@ enum ReceiveStage<L: LogStore> {
     Opening,
     /// A job is in flight.
     InFlight,
-    /// Waiting for the next chunk.
+    /// Waiting for the next chunk, or for the lane, which may be filling a staging store.
     Waiting(SnapWriter<L>),
-    /// A chunk is waiting for the lane, which may be filling a staging store.
-    Chunk { writer: SnapWriter<L>, offset: u64, chunk: Bytes },
     /// The file is published, and the log reset is not durable yet.
     Published,
 }
@@ -50,6 +51,10 @@ pub(super) struct Receiving<L: LogStore> {
     stage: ReceiveStage<L>,
     /// The number of bytes that are known to be written.
     offset: u64,
+    /// Consecutive chunks that wait to be written, with their offsets.
+    chunks: VecDeque<(u64, Bytes)>,
+    /// The end of the last chunk that was added to them.
+    accepted: u64,
     last_contact: Micros,
 }
 
@@ -75,7 +80,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     pub(super) fn receive_deadline(&self) -> Option<Micros> {
-        self.receiving.as_ref().map(|r| r.last_contact + SENDER_TIMEOUT)
+        let r = self.receiving.as_ref()?;
+        let leads = self.core.leader() == Some(r.from) && self.core.hard().term == r.term;
+        let may_be_slow = leads && self.core.wants_snapshot(r.meta.last);
+        Some(r.last_contact + if may_be_slow { STALL_TIMEOUT } else { SENDER_TIMEOUT })
     }
 
     /// Handles a new or repeated snapshot offer that the core has accepted.
@@ -92,7 +100,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && receiving.meta.last == meta.last
         {
             receiving.last_contact = now;
-            return self.acknowledge_progress();
+            return self.repeat_offset();
         }
         // Several peers may offer repair snapshots under the same transfer id. Accept one at a
         // time. The others repeat their offers.
@@ -103,12 +111,28 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         self.observe(Event::TransferBegan { transfer, peer: from, sending: false });
         let stage = ReceiveStage::Opening;
-        self.receiving =
-            Some(Receiving { from, term, transfer, meta, stage, offset: 0, last_contact: now });
+        self.receiving = Some(Receiving {
+            from,
+            term,
+            transfer,
+            meta,
+            stage,
+            offset: 0,
+            chunks: VecDeque::new(),
+            accepted: 0,
+            last_contact: now,
+        });
     }
 
-    /// Sends the next expected offset to the sender. It does so during a job too, because resuming or verifying a large
-    /// file takes longer than the sender waits. A chunk that arrives meanwhile is dropped.
+    /// Responds to an offer or an unexpected chunk, unless the sender would take a pending write for a loss. It responds
+    /// during other jobs, because resuming or verifying a large file takes longer than the sender waits.
+    fn repeat_offset(&mut self) {
+        if self.receiving.as_ref().is_some_and(|r| r.accepted <= r.offset || r.offset == 0) {
+            self.acknowledge_progress();
+        }
+    }
+
+    /// Sends the next expected offset to the sender.
     fn acknowledge_progress(&mut self) {
         let Some(receiving) = &self.receiving else { return };
         self.acknowledge(receiving.offset, TransferState::Wanted);
@@ -147,9 +171,6 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let Some(receiving) = &mut self.receiving else { return self.dropped("snapshot-chunk") };
         let is_current =
             (receiving.from, receiving.term, receiving.transfer) == (from, term, transfer);
-        let ReceiveStage::Waiting(writer) = &receiving.stage else {
-            return self.dropped("snapshot-chunk");
-        };
         let end = offset.checked_add(chunk.len() as u64);
         let fits = !chunk.is_empty()
             && chunk.len() <= SNAPSHOT_CHUNK_MAX
@@ -158,16 +179,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return self.dropped("snapshot-chunk");
         }
         receiving.last_contact = now;
-        if writer.offset() != offset {
+        let expected = receiving.accepted.max(receiving.offset);
+        if offset != expected || offset - receiving.offset > WINDOW_BYTES {
             self.dropped("snapshot-chunk");
-            return self.acknowledge_progress();
+            return self.repeat_offset();
         }
-        let ReceiveStage::Waiting(writer) =
-            std::mem::replace(&mut receiving.stage, ReceiveStage::InFlight)
-        else {
-            return;
-        };
-        receiving.stage = ReceiveStage::Chunk { writer, offset, chunk };
+        receiving.accepted = offset + chunk.len() as u64;
+        receiving.chunks.push_back((offset, chunk));
     }
 
     fn run_receive(&mut self, job: SideJob<L, M>) {
@@ -179,7 +197,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Aborts a transfer that has timed out, and starts the next job of the receive lane.
     pub(super) fn pump_receiving(&mut self) {
-        if self.receiving.as_ref().is_some_and(|r| r.last_contact + SENDER_TIMEOUT <= self.now) {
+        if self.receive_deadline().is_some_and(|at| at <= self.now) {
             self.mark("snapshot-sender-silent");
             self.end_receiving(false);
         }
@@ -201,9 +219,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 let snapshots = self.snapshots.clone();
                 self.run_receive(SideJob::ReceiveBegin { meta, snapshots });
             }
-            ReceiveStage::Chunk { writer, offset, chunk } => {
-                self.run_receive(SideJob::Receive { writer, offset, chunk });
-            }
+            ReceiveStage::Waiting(writer) => match receiving.chunks.pop_front() {
+                Some((offset, chunk)) => {
+                    self.run_receive(SideJob::Receive { writer, offset, chunk })
+                }
+                None => receiving.stage = ReceiveStage::Waiting(writer),
+            },
             other => receiving.stage = other,
         }
     }
@@ -265,6 +286,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         let Some(receiving) = &mut self.receiving else { return };
         receiving.offset = writer.offset();
+        // A partial file was resumed after these had arrived.
+        if receiving.chunks.front().is_some_and(|(offset, _)| *offset != receiving.offset) {
+            (receiving.chunks, receiving.accepted) = (VecDeque::new(), 0);
+        }
         if writer.offset() >= receiving.meta.bytes {
             receiving.stage = ReceiveStage::InFlight;
             let snapshots = self.snapshots.clone();

@@ -1,25 +1,25 @@
-//! The sender's side of InstallSnapshot (Raft paper 7, Figure 13), one chunk at a time.
+//! The sender's side of InstallSnapshot (Raft paper 7, Figure 13).
 //!
-//! Unlike in the paper, the receiver drives the transfer, so that it can resume. The sender offers
-//! a snapshot, and each acknowledgement names the offset to send next. After a lost message or a
-//! restart of the receiver, the sender repeats the offer and the receiver replies with its offset.
+//! Unlike in the paper, a transfer can resume. The sender offers a snapshot, and each acknowledgement
+//! names the offset that the receiver needs next. Chunks are pipelined in a [`Window`]. The offer is
+//! repeated while nothing else is sent, so that the receiver reports its offset after a lost message.
 
 use super::Replica;
+use super::window::Window;
 use crate::event::Event;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob, SnapReader};
 use crate::message::{LENT, Message, SendLane, TransferState};
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{MemberId, Micros, SnapshotMeta, Term, TransferId};
-use bytes::Bytes;
 
 /// Repeat the offer after this long without a response.
 const OFFER_INTERVAL: Micros = 500_000;
-/// Abort a transfer after this long without a response.
+/// Abort a transfer after this long without any message from the receiver.
 const RECEIVER_TIMEOUT: Micros = 5_000_000;
 /// Abort a transfer whose offset has not advanced for this long. This allows for the receiver's
 /// final verification and sync.
-const STALL_TIMEOUT: Micros = 60_000_000;
+pub(super) const STALL_TIMEOUT: Micros = 60_000_000;
 /// A large snapshot may stall for as long as it takes to read it at this rate, which is 10 MB/s.
 const BYTES_PER_MICRO: u64 = 10;
 
@@ -36,28 +36,15 @@ pub(super) struct TransferBackoff {
     until: Micros,
 }
 
-/// The sender's progress in a transfer.
-enum SendStage<L: LogStore> {
-    /// Waiting for the receiver to request an offset.
-    Offered,
-    /// Waiting for the lane, to read the chunk at `offset`.
-    Reading { offset: u64, reader: Option<SnapReader<L>> },
-    /// A read job is in flight.
-    InFlight,
-    /// A chunk was sent, and `reader` is positioned after it.
-    Sent { offset: u64, chunk: Bytes, reader: SnapReader<L> },
-}
-
 /// A transfer to one follower.
 pub(super) struct Shipping<L: LogStore> {
     transfer: TransferId,
     term: Term,
     pub(super) meta: SnapshotMeta,
-    stage: SendStage<L>,
-    /// Highest offset that the receiver asked for.
-    requested_offset: u64,
-    last_contact: Micros,
-    last_progress: Micros,
+    window: Window,
+    /// The open file and its position, unless a read job has it.
+    reader: Option<(SnapReader<L>, u64)>,
+    pub(super) last_contact: Micros,
     offer_at: Micros,
 }
 
@@ -82,11 +69,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let shipping = Shipping {
             transfer,
             term,
+            window: Window::new(meta.bytes, start),
             meta,
-            stage: SendStage::Offered,
-            requested_offset: 0,
+            reader: None,
             last_contact: start,
-            last_progress: start,
             offer_at: start,
         };
         self.shipping.insert(to, shipping);
@@ -147,12 +133,14 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             let Some(shipping) = self.shipping.get_mut(&to) else { continue };
             let stall_timeout = STALL_TIMEOUT.max(shipping.meta.bytes / BYTES_PER_MICRO);
             if now >= shipping.last_contact + RECEIVER_TIMEOUT
-                || now >= shipping.last_progress + stall_timeout
+                || now >= shipping.window.advanced_at + stall_timeout
             {
                 self.end_shipping(to, false);
                 continue;
             }
-            if now >= shipping.offer_at {
+            if shipping.window.rewind_if_due(now) {
+                shipping.offer_at = now + OFFER_INTERVAL;
+            } else if now >= shipping.offer_at {
                 shipping.offer_at = now + OFFER_INTERVAL;
                 let (term, transfer) = (shipping.term, shipping.transfer);
                 let message =
@@ -168,16 +156,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         let Some(shipping) = self.shipping.get_mut(&to) else { return };
-        if !matches!(shipping.stage, SendStage::Reading { .. }) {
-            return;
-        }
-        let SendStage::Reading { offset, reader } =
-            std::mem::replace(&mut shipping.stage, SendStage::InFlight)
-        else {
-            return;
-        };
-        let job = match reader {
-            Some(reader) => SideJob::Ship { reader, offset },
+        let Some(offset) = shipping.window.next() else { return };
+        let job = match shipping.reader.take().filter(|(_, position)| *position == offset) {
+            Some((reader, _)) => SideJob::Ship { reader, offset },
             None => SideJob::ShipBegin {
                 meta: shipping.meta.clone(),
                 offset,
@@ -197,18 +178,21 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         match done {
             SideDone::More(SideJob::Ship { reader, offset }) => {
-                shipping.stage = SendStage::Reading { offset, reader: Some(reader) };
+                shipping.reader = Some((reader, offset));
             }
-            SideDone::Chunk(reader, next, Some(chunk)) => {
-                let offset = next - chunk.len() as u64;
-                shipping.offer_at = self.now + OFFER_INTERVAL;
-                let (term, transfer) = (shipping.term, shipping.transfer);
-                shipping.stage = SendStage::Sent { offset, chunk: chunk.clone(), reader };
-                let message = Message::SnapshotChunk { term, transfer, offset, bytes: chunk };
-                self.send(to, message, SendLane::Bulk);
+            SideDone::Chunk(reader, next, Some(bytes)) => {
+                let offset = next - bytes.len() as u64;
+                shipping.reader = Some((reader, next));
+                if shipping.window.send(offset..next) {
+                    shipping.offer_at = self.now + OFFER_INTERVAL;
+                    let (term, transfer) = (shipping.term, shipping.transfer);
+                    self.send(
+                        to,
+                        Message::SnapshotChunk { term, transfer, offset, bytes },
+                        SendLane::Bulk,
+                    );
+                }
             }
-            // End of file. Repeat the offer until the receiver has verified the snapshot.
-            SideDone::Chunk(_, _, None) => shipping.stage = SendStage::Offered,
             SideDone::Failed(fault) => {
                 let last = shipping.meta.last.index;
                 self.mark("snapshot-unreadable");
@@ -247,33 +231,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             TransferState::Wanted => {}
         }
-        shipping.last_contact = now;
-        if next > shipping.requested_offset {
-            shipping.requested_offset = next;
-            shipping.last_progress = now;
-        }
-        if next >= shipping.meta.bytes {
-            // The receiver is verifying the complete file. Repeated offers poll its progress.
-            return;
-        }
-        match std::mem::replace(&mut shipping.stage, SendStage::Offered) {
-            // A read is pending. This acknowledgement is a duplicate, or will be repeated.
-            stage @ (SendStage::Reading { .. } | SendStage::InFlight) => shipping.stage = stage,
-            SendStage::Sent { offset, chunk, reader } if next == offset => {
-                // The chunk was lost, so send it again.
-                let term = shipping.term;
-                shipping.stage = SendStage::Sent { offset, chunk: chunk.clone(), reader };
-                let message = Message::SnapshotChunk { term, transfer, offset, bytes: chunk };
-                self.send(from, message, SendLane::Bulk);
-            }
-            SendStage::Sent { offset, chunk, reader } => {
-                let is_sequential = offset + chunk.len() as u64 == next;
-                let reader = is_sequential.then_some(reader);
-                shipping.stage = SendStage::Reading { offset: next, reader };
-            }
-            SendStage::Offered => {
-                shipping.stage = SendStage::Reading { offset: next, reader: None }
-            }
+        if let Some(at) = shipping.window.acknowledge(next, now) {
+            // Another offer would get another acknowledgement, which postpones the decision.
+            shipping.offer_at = at;
         }
     }
 }

@@ -332,6 +332,16 @@ fn stalled_leader_steps_down() {
     assert_eq!(rig.core.role(), RoleKind::Follower);
 }
 
+#[test]
+fn sole_voter_waits_for_its_disk() {
+    let mut rig = Rig::follower(1, 4, &[(4, 1)]);
+    rig.step(Input::Wake);
+    rig.sync();
+    rig.propose(1..2);
+    rig.after(60_000_000);
+    assert_eq!((rig.core.role(), rig.core.hard().term), (RoleKind::Leader, Term(5)));
+}
+
 /// `TimeoutNow` names the target's last entry, which may precede the leader's.
 #[test]
 fn stalled_leader_transfers_to_most_current_voter() {

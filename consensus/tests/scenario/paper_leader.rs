@@ -309,8 +309,34 @@ fn heartbeat_detects_lost_appends() {
     }
     let probe = *appends(&out, B).last().expect("a probe of the last entry sent");
     assert_eq!((probe.1, probe.2), (4, 0));
+    let out = rig.deliver(B, reject(5, probe.0 - 1, conflict((5, 4), 2, None, 3)));
+    assert_eq!(appends(&out, B), [], "the urgent heartbeat before it may have overtaken them");
     let out = rig.deliver(B, reject(5, probe.0, conflict((5, 4), 2, None, 3)));
     assert_eq!(appends(&out, B).last().map(|a| (a.1, a.2)), Some((2, 2)), "sent again");
+}
+
+#[test]
+fn leader_whose_entries_never_arrive_lets_the_others_campaign() {
+    let mut rig = Rig::leader(3, 5, &[(4, 1)]);
+    let started = rig.now;
+    [B, C].into_iter().for_each(|peer| drop(rig.deliver(peer, ack(5, 1, (5, 2)))));
+    rig.propose(1..3);
+    rig.sync();
+    while rig.core.role() == RoleKind::Leader {
+        assert!(rig.now < started + 3 * SECOND);
+        // Only the urgent lane works.
+        let out = rig.after(50_000);
+        for peer in [B, C] {
+            match appends(&out, peer).first() {
+                Some(it) if it.1 == 4 => {
+                    rig.deliver(peer, reject(5, it.0, conflict((5, 4), 2, None, 3)))
+                }
+                _ => rig.deliver(peer, ack(5, 1, (5, 2))),
+            };
+        }
+    }
+    rig.deliver(B, vote_request(6, true, (5, 2), false));
+    assert!(rig.core.next_deadline() > Some(rig.now + 2 * SECOND));
 }
 
 #[test]

@@ -68,10 +68,15 @@ impl Leadership {
             return step.violates(PROPERTY, what);
         }
         match self.writing_since.map(|since| step.now - since) {
-            Some(took) if took > step.config.write_stall => step.violates(
-                PROPERTY,
-                format!("still leads, but its write has stalled for {took} us"),
-            ),
+            Some(took)
+                if took > step.config.write_stall
+                    && !step.memberships[1].is_sole_voter(step.config.member) =>
+            {
+                step.violates(
+                    PROPERTY,
+                    format!("still leads, but its write has stalled for {took} us"),
+                )
+            }
             _ => Ok(()),
         }
     }

@@ -14,6 +14,7 @@ pub mod disk_images;
 #[cfg(feature = "metastore")]
 pub mod durability;
 pub mod durable_promises;
+pub(crate) mod efficiency;
 pub mod election_safety;
 pub mod ground_truth;
 pub mod leader_completeness;

@@ -22,6 +22,7 @@ mod log_size;
 mod logs;
 mod members;
 mod rollback;
+mod slow_link;
 mod space;
 mod starts;
 mod storm;
@@ -397,6 +398,18 @@ pub const ALL: &[Scenario] = &[
         summary: "all disks have filled with log, and the nodes compact it without any free space",
         loss: false,
         program: log_size::full_of_log,
+    },
+    Scenario {
+        name: "slow-log",
+        summary: "a follower catches up from the log in the time and bytes that its slow link allows",
+        loss: false,
+        program: slow_link::from_log,
+    },
+    Scenario {
+        name: "slow-snapshot",
+        summary: "a follower catches up from a snapshot in the time and bytes that its slow link allows",
+        loss: false,
+        program: slow_link::from_snapshot,
     },
     Scenario {
         name: "failed-sync",

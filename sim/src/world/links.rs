@@ -4,8 +4,8 @@
 //! - **Lossy link**: many messages in one direction are lost. The replies are not affected.
 //! - **Narrow link**: a node's large messages are lost, as in a tunnel with a smaller MTU.
 //!   Heartbeats pass, but entries do not.
-//! - **Slow link**: bandwidth is limited and messages queue, so a snapshot or a large append delays
-//!   the heartbeats after it.
+//! - **Slow link**: bandwidth is limited and messages queue. Heartbeats either wait behind a
+//!   snapshot or a large append, or overtake it as on a connection of their own.
 //! - **Dam**: messages are buffered for a while, and then all arrive together and in order.
 //! - **Bridge**: the two sides of a partition both reach only one common node.
 //! - **Replay**: a burst of old messages arrives again, possibly from before a leader change, a new
@@ -28,7 +28,7 @@ use super::WorldOf;
 use crate::faults::Fault;
 use crate::trace::{Fate, What};
 use holdfast_consensus::Micros;
-use holdfast_consensus::message::Message;
+use holdfast_consensus::message::{Message, SendLane};
 use std::collections::VecDeque;
 
 /// The number of old messages kept for each direction of a link.
@@ -43,6 +43,12 @@ pub(super) struct Link {
     lossy: (u64, Micros),
     /// Time that a kilobyte takes, and until when.
     slow: (u64, Micros),
+    /// True if urgent messages overtake the queue of a slow link.
+    has_lanes: bool,
+    /// The latency of a slow link.
+    latency: Micros,
+    /// The bytes that it has carried while it was slow.
+    pub(super) carried: u64,
     /// Length of the longest message that gets through, in bytes, and until when.
     narrow: (usize, Micros),
     /// Messages are buffered until this time.
@@ -64,7 +70,7 @@ impl Link {
     /// Copies the faults of the same link from another group.
     pub(super) const fn share(&mut self, theirs: &Self) {
         (self.lossy, self.slow, self.narrow) = (theirs.lossy, theirs.slow, theirs.narrow);
-        self.dammed = theirs.dammed;
+        (self.dammed, self.has_lanes) = (theirs.dammed, theirs.has_lanes);
     }
 
     /// Returns the current loss rate in thousandths, which is at least `usual`.
@@ -82,12 +88,26 @@ impl Link {
         self.narrow = (longest, until);
     }
 
+    /// Makes each kilobyte take `pace` from now on, with a separate connection for urgent messages.
+    #[cfg(feature = "metastore")]
+    pub(super) const fn throttle(&mut self, pace: Micros, latency: Micros) {
+        (self.slow, self.latency, self.has_lanes) = ((pace, Micros::MAX), latency, true);
+    }
+
     /// Returns the arrival time of a message that a healthy link would deliver at `at`.
-    pub(super) fn arrival_time(&mut self, now: Micros, at: Micros, bytes: usize) -> Micros {
+    pub(super) fn arrival_time(
+        &mut self,
+        now: Micros,
+        at: Micros,
+        bytes: usize,
+        lane: SendLane,
+    ) -> Micros {
         let mut at = at;
         if self.slow.1 > now {
-            at = at.max(self.busy) + bytes as u64 * self.slow.0 / 1024;
-            self.busy = at;
+            let takes = bytes as u64 * self.slow.0 / 1024;
+            (self.busy, self.carried) = (at.max(self.busy) + takes, self.carried + bytes as u64);
+            at = self.latency
+                + if self.has_lanes && lane == SendLane::Urgent { at + takes } else { self.busy };
         }
         if self.dammed > now { at.max(self.dammed) } else { at }
     }
@@ -159,8 +179,13 @@ impl<S: Subject> WorldOf<S> {
         self.faults.count(Fault::SlowLink);
         let pace = self.choices.between("pace", 200, 30_000);
         let until = self.now + self.choices.wait("for", 900_000);
-        self.network.link(from, to).slow = (pace, until);
-        self.network.link(to, from).slow = (pace, until);
+        let has_lanes = self.choices.chance("has-lanes", 500);
+        // Appends are small here, but must take longer than an election timeout to be overtaken for long.
+        let pace = if has_lanes { 4 * pace } else { pace };
+        for (from, to) in [(from, to), (to, from)] {
+            let link = self.network.link(from, to);
+            (link.slow, link.has_lanes) = ((pace, until), has_lanes);
+        }
         self.note(None, || {
             let text = format!("{pace} us per kilobyte between n{} and n{}", from + 1, to + 1);
             What::fault("slow-link", text)
@@ -223,12 +248,22 @@ mod tests {
     #[test]
     fn link_faults_delay_and_drop_messages() {
         let mut link = Link { slow: (1_000, 50), ..Link::default() };
-        assert_eq!(link.arrival_time(0, 10, 2048), 2_010);
-        assert_eq!(link.arrival_time(1, 10, 1024), 3_010, "it waits for the one before");
-        assert_eq!(link.arrival_time(60, 70, 1024), 70, "the link is fast again");
+        assert_eq!(link.arrival_time(0, 10, 2048, SendLane::Bulk), 2_010);
+        assert_eq!(
+            link.arrival_time(1, 10, 1024, SendLane::Bulk),
+            3_010,
+            "it waits for the one before"
+        );
+        assert_eq!(link.arrival_time(60, 70, 1024, SendLane::Bulk), 70, "the link is fast again");
         let mut link = Link { dammed: 500, ..Link::default() };
-        assert_eq!((link.arrival_time(1, 10, 9), link.arrival_time(2, 20, 9)), (500, 500));
-        assert_eq!(link.arrival_time(500, 510, 9), 510);
+        assert_eq!(
+            (
+                link.arrival_time(1, 10, 9, SendLane::Bulk),
+                link.arrival_time(2, 20, 9, SendLane::Bulk)
+            ),
+            (500, 500)
+        );
+        assert_eq!(link.arrival_time(500, 510, 9, SendLane::Bulk), 510);
         let mut link = Link::default();
         link.narrow(100, 30);
         let lost = [(10, 100), (10, 101), (30, 101)].map(|(now, len)| link.is_too_narrow(now, len));

@@ -11,6 +11,7 @@
 use super::Subject;
 use super::links::Link;
 use super::{Event, WorldOf};
+use crate::check::efficiency::Deliveries;
 use crate::check::{Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
@@ -34,6 +35,8 @@ pub(super) struct Network {
     last: BTreeMap<(usize, usize, SendLane), Micros>,
     /// The faults of each link, by sender and receiver.
     links: Vec<Vec<Link>>,
+    /// By sender and receiver.
+    deliveries: Vec<Vec<Deliveries>>,
     /// True in runs that replay old messages.
     pub(super) keeps_messages: bool,
 }
@@ -45,6 +48,7 @@ impl Network {
             connected: vec![vec![false; nodes]; nodes],
             last: BTreeMap::new(),
             links: vec![vec![Link::default(); nodes]; nodes],
+            deliveries: vec![vec![Deliveries::default(); nodes]; nodes],
             keeps_messages: false,
         }
     }
@@ -116,6 +120,12 @@ impl<S: Subject> WorldOf<S> {
                 format!("a message is addressed to the unknown member {to}"),
             ));
         };
+        if matches!(
+            message,
+            Message::AppendReply { result: Err(_), .. } | Message::SnapshotAck { .. }
+        ) {
+            self.network.deliveries[target][from].is_replicating = false;
+        }
         // A wiped member is unreachable, even if its machine runs again.
         if !self.network.is_connected(from, target) || self.nodes[target].member != to {
             self.note_sent(from, target, &message, Fate::Unconnected);
@@ -178,7 +188,7 @@ impl<S: Subject> WorldOf<S> {
             at += self.draw_long_delay();
             fate = Fate::Held;
         } else {
-            at = self.network.link(from, target).arrival_time(self.now, at, bytes.len());
+            at = self.network.link(from, target).arrival_time(self.now, at, bytes.len(), lane);
             let last = self.network.last.entry((from, target, lane)).or_default();
             at = at.max(*last);
             *last = at;
@@ -201,6 +211,10 @@ impl<S: Subject> WorldOf<S> {
         fate: Fate,
         message: Message,
     ) {
+        if let (Message::Append { term, .. }, Fate::Again | Fate::Held) = (&message, fate) {
+            let disturbed = &mut self.network.deliveries[from][to].disturbed;
+            *disturbed = (*term).max(*disturbed);
+        }
         let copy = self.note_sent(from, to, &message, fate);
         self.trace.set_source(|| Source::Message(message.clone(), Some(at)));
         let (life, from) = (self.nodes[to].life, self.nodes[from].member);
@@ -226,7 +240,21 @@ impl<S: Subject> WorldOf<S> {
         self.hash.fold(from.0);
         self.note_arrived(to, from, copy, &message);
         self.update_peer_records(to, from, &message);
-        self.step(to, ReplicaInput::Message { from, message: *message })
+        let last =
+            |world: &Self| world.nodes[to].process().map(|it| it.replica.core().last().index);
+        let append = match &*message {
+            // Corrupt entries are needed again.
+            Message::Append { term, entries, .. } if !self.nodes[to].damaged => {
+                Some((*term, entries.clone()))
+            }
+            _ => None,
+        };
+        let before = last(self);
+        self.step(to, ReplicaInput::Message { from, message: *message })?;
+        let Some(((term, entries), ends)) = append.zip(before.zip(last(self))) else {
+            return Ok(());
+        };
+        self.network.deliveries[self.members[&from]][to].check((term, life), &entries, ends.into())
     }
 
     /// Makes one node wrongly suspect that the leader has died.

@@ -352,6 +352,16 @@ impl Script {
         }
     }
 
+    /// Makes each kilobyte in this direction take `pace`, and adds a latency.
+    pub(crate) fn throttle(&mut self, from: usize, to: usize, pace: Micros, latency: Micros) {
+        self.world.network.link(from, to).throttle(pace, latency);
+    }
+
+    /// The bytes sent since [`Script::throttle`].
+    pub(crate) fn carried(&mut self, from: usize, to: usize) -> u64 {
+        self.world.network.link(from, to).carried
+    }
+
     /// Undoes [`Script::narrow`].
     pub fn widen(&mut self, from: usize, to: usize) {
         if self.acts(Actor::Link(from, to), "widen") {

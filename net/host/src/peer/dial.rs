@@ -431,9 +431,12 @@ async fn write_loop(
             writing.write_all(&bytes).await?;
             writing.flush().await
         };
-        match timeout(WRITE_TIMEOUT, written).await {
-            Ok(written) => written?,
-            Err(_) => return Err(timed_out(WRITE_TIMEOUT)),
+        match lane {
+            // A large write takes any time on a slow link. The kernel ends a connection that delivers nothing.
+            SendLane::Bulk => written.await?,
+            SendLane::Urgent => {
+                timeout(WRITE_TIMEOUT, written).await.map_err(|_| timed_out(WRITE_TIMEOUT))??
+            }
         }
     }
 }
