@@ -199,6 +199,15 @@ impl Random {
             Some(theme) => self.themed(theme),
             None => self.some(1, |it| it.keyword(2)),
         });
+        if self.below(8) == 0 {
+            // Shapes that are too rare to arise by chance.
+            old = self.json(
+                r##"{"if":{"const":1},"else":{"minimum":2}}
+                {"oneOf":[{"enum":[1,2]},{"anyOf":[{"type":"null"},{"minimum":3}]}]}
+                {"type":"object","oneOf":[{"properties":{"a":{"const":0},"b":{"type":"string"}}}]}
+                {"anyOf":[{"$ref":"#/$defs/y"},{"items":{"anyOf":[{"$ref":"#/$defs/x"},{"minimum":1}]}}]}"##,
+            );
+        }
         if let Some(Value::Array(all)) = old.get_mut("oneOf")
             && let Some(first) = all.first()
         {
