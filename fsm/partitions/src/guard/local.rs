@@ -74,7 +74,7 @@ fn own_cluster(claim: &Claim, evidence: &Evidence, status: &RuntimeStatus) -> Re
 
 /// Evidence from another state epoch is invalid. A cluster that was restored from an export lacks
 /// everything created after that export.
-pub(super) const fn same_epoch(found: u64, mine: u64) -> Result<(), Keep> {
+pub(crate) const fn same_epoch(found: u64, mine: u64) -> Result<(), Keep> {
     if found == mine { Ok(()) } else { Err(Keep::OtherEpoch { found, mine }) }
 }
 

@@ -96,12 +96,9 @@ impl<D: Disk> PartitionStorage<D> {
         self.locked(&copy.topic.name, || {
             self.same_stamp(&place.trash_dir(), copy)?;
             live_again(copy, view)?;
-            // Only a restore revives a placement that has moved away. Its successor may have accepted more records.
+            // If a restore has revived a placement that had moved away, its successor may have more records.
             if self.reason(&place.reason_name()).is_ok_and(|it| it.has_moved()) {
-                return Err(Keep::OtherEpoch {
-                    found: copy.placed.epoch,
-                    mine: view.state_id()?.state_epoch,
-                });
+                local::same_epoch(copy.placed.epoch, view.state_id()?.state_epoch)?;
             }
             if files::exists(&self.disk, &place.dir()).map_err(disk)? {
                 return Err(Keep::Occupied);
