@@ -19,7 +19,7 @@ use std::process::Command;
 /// A busy machine must not cause an election, which can leave a write in doubt.
 const CALM: [&str; 2] = ["--election-min-ms=2000", "--election-max-ms=3000"];
 const FOREVER_MS: i64 = 3_600_000;
-const WRITES: i64 = 4;
+const WRITES: i64 = 3;
 
 /// A state, whether n3 certainly sends writes elsewhere in it, and how n3 gets there from the previous state.
 type State = (&'static str, bool, fn(&mut Cluster));

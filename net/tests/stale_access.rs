@@ -155,6 +155,22 @@ fn a_replacement_node_never_serves_an_anonymous_caller() {
 }
 
 #[test]
+fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = cluster(dir.path());
+    let alice = secure(&trio);
+    done(trio.port + 2, &alice, "PUT", "/v1/kv/seen", "");
+    trio.stop(2);
+    let bob = bearer(&user(trio.port, &alice, "bob", "{}"));
+    let port = restart_n3_alone(&mut trio);
+    eventually("n3 knows that there are users", || {
+        (http(port, "GET", "/v1/status?scope=local", b"").0 == 401).then_some(())
+    });
+    let (status, body) = http_with(port, "GET", "/v1/status", &[&bob], b"");
+    assert!(status == 503 && body.contains("ask another node"), "{status} {body}");
+}
+
+#[test]
 fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = cluster(dir.path());

@@ -110,6 +110,10 @@ pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<Reader,
 /// The view, if this node serves local reads or the read follows a barrier.
 pub fn open_view(node: &Node, after_barrier: bool) -> Result<Reader, Error> {
     let published = node.published();
+    // A member can be displaced after it has caught up.
+    if !after_barrier && published.serves_reads() && published.not_ready().is_some() {
+        require_serving(node)?;
+    }
     match node.reader() {
         Some(view) if after_barrier || published.serves_reads() => Ok(view.clone()),
         _ => Err(Error::not_ready(published.not_ready().unwrap_or_default())),

@@ -14,7 +14,7 @@ use holdfast_node::auth::{NO_ADMINISTRATOR, PresentedCredentials};
 use holdfast_node::condition::{Admission, WRITE_AGE_MAX, admission};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
-use holdfast_node::store::{self, newest_view, require_serving};
+use holdfast_node::store::{self, newest_view};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,15 +92,23 @@ fn catching_up(node: &Node) -> Error {
 
 /// Like [`Need::meet`], for the requests of a pipeline.
 pub(super) async fn for_pipeline(node: &Node, need: Need) -> Result<(), Error> {
-    require_serving(node)?;
+    let is_impaired = match admission(node) {
+        Admission::Serve => false,
+        Admission::Impaired => true,
+        Admission::Reject(why) => return Err(why),
+    };
+    let published = node.published();
+    let has_leader = published.replica.as_ref().is_some_and(|replica| replica.leader.is_some());
+    // During an election a write waits in the replica, because no other member would serve it sooner.
+    let proceeds = need.step_at(node) == Step::Proceed && !(is_impaired && has_leader);
     // Identifying the caller checks the need of local reads.
-    if need == Need::LocalRead || need.step_at(node) == Step::Proceed {
+    if need == Need::LocalRead || proceeds {
         return Ok(());
     }
     let within = store::timeout(node, None);
+    // The client retries until its deadline, at another member if it can.
+    let within = if is_impaired { within.min(BARRIER_TIMEOUT) } else { within };
     // Local reads on the same connection queue behind this wait, and a partitioned node can still serve them.
-    let published = node.published();
-    let has_leader = published.replica.as_ref().is_some_and(|replica| replica.leader.is_some());
     barrier(node, if has_leader || !published.caught_up { within } else { Duration::ZERO }).await
 }
 
