@@ -178,7 +178,8 @@ impl<D: Disk> DataDir<D> {
         {
             return Err(HomeError::Refused(format!(
                 "the data directory belongs to node `{}`, this node is configured as `{}`: nothing was changed; give \
-                 each node its own data directory, or set the name back",
+                 each node its own data directory, or set the name back. To rename a member, set its Raft state aside \
+                 and replace it",
                 identity.name, options.name,
             )));
         }

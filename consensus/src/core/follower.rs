@@ -121,6 +121,7 @@ impl Core {
         let shared = &mut self.shared;
         shared.set_leader(Some(leader));
         shared.leader_seen_at = Some(shared.now);
+        shared.backoff_until = 0;
         let deadline = shared.election_deadline();
         if let Role::Follower(follower) = &mut self.role {
             follower.deadline = deadline;

@@ -78,6 +78,8 @@ pub(crate) struct Progress {
 const MISSED_APPENDS_MAX: u32 = 8;
 /// A link that delivers less than this per election timeout cannot be told from one that drops entries.
 const SLOWEST_BYTES: usize = 1 << 10;
+/// Nor can one that takes more election timeouts than this for one append.
+const TRANSIT_MAX: u32 = 128;
 /// The length of [`Progress::overtaking`]. It covers a round trip of as many election timeouts.
 const OVERTAKING_MAX: usize = 64;
 /// A probe has few entries, because they are sent again if a heartbeat ends it first.
@@ -147,7 +149,9 @@ impl Progress {
     /// messages or all bulk traffic.
     pub(crate) fn misses_entries(&self) -> bool {
         let transit = self.inflight.front().map_or(0, |(_, weight)| weight / SLOWEST_BYTES);
-        let overdue = self.overdue.saturating_sub(u32::try_from(transit).unwrap_or(u32::MAX));
+        let overdue = self
+            .overdue
+            .saturating_sub(u32::try_from(transit).unwrap_or(u32::MAX).min(TRANSIT_MAX));
         self.missed_appends.saturating_add(overdue) >= MISSED_APPENDS_MAX
     }
 
@@ -489,7 +493,8 @@ impl Progress {
             return;
         }
         if !self.low_disk && !self.inflight.is_empty() {
-            let missed = std::mem::take(&mut self.overdue).max(1);
+            // A loss that took long to show counts more, but one alone never deposes the leader.
+            let missed = std::mem::take(&mut self.overdue).clamp(1, MISSED_APPENDS_MAX / 2);
             self.missed_appends = self.missed_appends.saturating_add(missed);
         }
         let highest = conflict.prev.index.0;

@@ -132,7 +132,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             let Some(shipping) = self.shipping.get_mut(&to) else { continue };
             let stall_timeout = STALL_TIMEOUT.max(shipping.meta.bytes / BYTES_PER_MICRO);
-            if now >= shipping.last_contact + RECEIVER_TIMEOUT
+            // The log no longer continues from this snapshot, so the receiver would need another one.
+            let is_outdated = shipping.meta.last.index.next() < self.core.first();
+            if is_outdated && !shipping.window.has_started()
+                || now >= shipping.last_contact + RECEIVER_TIMEOUT
                 || now >= shipping.window.advanced_at + stall_timeout
             {
                 self.end_shipping(to, false);

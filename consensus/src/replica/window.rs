@@ -3,6 +3,7 @@
 //! An acknowledgement has only an offset. The receiver repeats it after a loss, but also for each offer that
 //! was queued on a slow link. So a repetition counts as a loss only if no progress follows in the usual time.
 
+use crate::traits::SNAPSHOT_CHUNK_MAX;
 use crate::types::Micros;
 use std::ops::Range;
 
@@ -10,6 +11,8 @@ use std::ops::Range;
 pub(super) const WINDOW_BYTES: u64 = 8 << 20;
 /// The shortest wait for progress after a repeated acknowledgement.
 const PATIENCE_MIN: Micros = 200_000;
+/// Losses alone raise the expected interval up to this.
+const BACKOFF_MAX: Micros = 4_000_000;
 
 /// The sender's position in one transfer.
 #[derive(Debug)]
@@ -47,6 +50,10 @@ impl Window {
             rewind_at: None,
             resume_from: 0,
         }
+    }
+
+    pub(super) const fn has_started(&self) -> bool {
+        self.acknowledged.is_some()
     }
 
     /// The offset of the next chunk, if it may be sent now.
@@ -87,7 +94,12 @@ impl Window {
         if self.rewind_at.take_if(|at| *at <= now).is_none() {
             return false;
         }
-        self.spare = self.spare.saturating_sub(self.sent - self.resume_from);
+        let lost = self.sent - self.acknowledged.unwrap_or(0);
+        self.spare = self.spare.saturating_sub(lost);
+        // A single chunk may only be slower than expected, and its repetition yields no sample.
+        if lost <= SNAPSHOT_CHUNK_MAX as u64 {
+            self.interval = self.interval.max((2 * self.interval).clamp(PATIENCE_MIN, BACKOFF_MAX));
+        }
         (self.acknowledged, self.sent) = (Some(self.resume_from), self.resume_from);
         self.has_rewound = true;
         true

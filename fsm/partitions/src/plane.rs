@@ -268,7 +268,8 @@ fn own_volume(bytes: &[u8], cluster: ClusterId, node: &str) -> Result<Volume, Pl
     Err(PlaneError::Foreign(format!(
         "the directory {DATA_DIR} belongs to node `{}` of cluster {}, and this is node `{node}` of cluster {cluster}: \
          nothing was changed; mount the volume that belongs to this node. To keep using these records, restore their \
-         cluster from a backup, or let a new member of it start on them",
+         cluster from a backup, or start a new member of it on them; for this node, set its Raft state aside and \
+         replace it",
         volume.node, volume.cluster,
     )))
 }

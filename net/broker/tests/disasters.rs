@@ -229,6 +229,10 @@ async fn a_missing_directory_is_recreated_only_on_request() {
     let open = nodes.open("back", 3).await;
     fs::rename(open.directory(), nodes.path("back")).expect("renamed");
     until("a running node notices", || !open.state().is_writable()).await;
+    let name = open.directory().file_name().expect("a name");
+    fs::rename(nodes.path("back"), nodes.path("n1/data/topics").join(name)).expect("renamed");
+    eventually(async || nodes.node(1).move_lost_partition("back", 0, "n1").await).await;
+    assert_eq!(nodes.records("back", 1).await, b"back", "it was brought from another volume");
     nodes.stop(&NODES).await;
 }
 

@@ -8,10 +8,12 @@ use crate::stamp::{CopyStamp, Stamp};
 use holdfast_disk::{Disk, DiskFile, Mode};
 
 impl CopyStamp {
-    /// True for two copies of the same partition and topic incarnation on one volume. An import changes the cluster id.
+    /// True if this is `other` or an earlier copy of its partition. An import changes the cluster id, and an operator may
+    /// have brought an earlier copy from another volume.
     pub(crate) fn has_partition_of(&self, other: &Self) -> bool {
-        (self.volume, self.partition, self.topic.incarnation)
-            == (other.volume, other.partition, other.topic.incarnation)
+        let [mine, theirs] = [self, other].map(|it| (it.placed.epoch, it.placed.incarnation));
+        self.partition == other.partition
+            && (self.volume == other.volume || mine < theirs)
             && Stamp { cluster: other.cluster(), ..self.topic.clone() } == other.topic
     }
 }

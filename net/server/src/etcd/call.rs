@@ -123,15 +123,16 @@ impl Call {
         // A longer deadline would keep the client at a node that has no quorum.
         let timeout_ms = headers.get(&TIMEOUT).and_then(|value| timeout_ms(value.to_str().ok()?));
         // The result at the deadline must arrive while the client can still use it.
-        let timeout_ms =
-            timeout_ms.map(|ms| ms - ms / 10).filter(|ms| u128::from(*ms) < api.service.timeout(None).as_millis());
+        let timeout_ms = timeout_ms
+            .map(|ms| ms - ms / 10)
+            .filter(|ms| u128::from(*ms) < api.service.timeout(None).as_millis());
         Ok(Self {
             api: Arc::clone(api),
             format,
             origin: remote.origin,
             requires_leader,
             is_read: true,
- fails_over: headers.contains_key(&GO_CLIENT),
+            fails_over: headers.contains_key(&GO_CLIENT),
             rejection: match presented {
                 PresentedCredentials::Nothing => |why| NO_USER.for_credentials(why),
                 PresentedCredentials::Password { .. } => |why| WRONG_PASSWORD.for_credentials(why),
@@ -178,7 +179,9 @@ impl Call {
     /// Rejects a login that another member should serve.
     pub(super) async fn admit_login(&mut self) -> Result<()> {
         self.check_leader()?;
-        let Some(within) = self.impaired_wait_ms().map(Duration::from_millis) else { return Ok(()) };
+        let Some(within) = self.impaired_wait_ms().map(Duration::from_millis) else {
+            return Ok(());
+        };
         let nobody = Credentials::new(PresentedCredentials::Nothing, self.origin);
         match self.api.service.authenticate(nobody, Need::Current, within).await {
             Err(why) if why.kind != Kind::Unauthenticated => Err(why.into()),

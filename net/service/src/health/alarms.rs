@@ -27,8 +27,8 @@ pub(crate) fn local(node: &Node) -> Vec<String> {
 pub(crate) async fn stranded(node: &Arc<Node>) -> Vec<String> {
     let describe = |(name, count)| {
         format!(
-            "{name}: partitions stranded on an unreachable disk: {count}. If its `data` directory survives, bring it \
-             back on a running member. Otherwise `holdfast node drain {name} --lost` abandons their records. {MANUAL}"
+            "{name}: partitions stranded on an unreachable disk: {count}. If its `data` directory survives, start a \
+             new member on it. Otherwise `holdfast node drain {name} --lost` abandons their records. {MANUAL}"
         )
     };
     match node.survey().await {
