@@ -56,7 +56,7 @@ const STATES: [State; 10] = [
     }),
     ("fenced", true, |trio| {
         trio.kill(2);
-        fence(&RealDisk::open(&trio.data(2)).expect("a directory"), "a test").expect("written");
+        fence(&RealDisk::open(trio.data(2)).expect("a directory"), "a test").expect("written");
         restart(trio, &[]);
         wait_not_ready(trio.port + 2, &["fenced"]);
     }),

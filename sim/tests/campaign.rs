@@ -143,7 +143,7 @@ fn every_entry_type_takes_effect_under_faults() {
     use holdfast_fsm::command::kind::{KNOWN, LATER};
     use holdfast_sim::world::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
     assert_eq!(EFFECTS.map(|(kind, _)| kind), [&KNOWN[..], &LATER].concat()[..]);
-    let totals = campaign::run(COMMANDS..COMMANDS + 30, Profile::Default, 2, &|_, _| {});
+    let totals = campaign::run(COMMANDS..COMMANDS + 45, Profile::Default, 2, &|_, _| {});
     assert_eq!(totals.failed, [], "a property did not hold");
     let missing = EFFECTS.iter().filter(|(_, mark)| !totals.marks.contains_key(mark));
     assert_eq!(missing.collect::<Vec<_>>(), [&(0, ""); 0]);

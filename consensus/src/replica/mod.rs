@@ -183,6 +183,8 @@ pub struct Replica<L: LogStore, M: StateMachine> {
     /// The transfer for which each peer's lane is reading a chunk.
     ship_in_flight: BTreeMap<MemberId, TransferId>,
     ship_backoff: BTreeMap<MemberId, TransferBackoff>,
+    /// The snapshot that each peer has just received, and until when the entries after it are kept for that peer.
+    shipped: BTreeMap<MemberId, (Index, Micros)>,
     receiving: Option<Receiving<L>>,
     /// Why a snapshot from the leader did not fit on the disk. Cleared once a snapshot is received
     /// or none is needed.
@@ -266,6 +268,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             shipping: BTreeMap::new(),
             ship_in_flight: BTreeMap::new(),
             ship_backoff: BTreeMap::new(),
+            shipped: BTreeMap::new(),
             receiving: None,
             snapshot_no_space: None,
             release_reserve: false,

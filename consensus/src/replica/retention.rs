@@ -263,7 +263,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         peers
             .filter(|peer| peer.silent.is_some_and(|silent| silent < FOLLOWER_SILENT))
             .map(|peer| {
-                self.shipping.get(&peer.member).map_or(peer.match_index, |s| s.meta.last.index)
+                let shipped = self.shipped.get(&peer.member).map_or(Index(0), |(index, _)| *index);
+                self.shipping
+                    .get(&peer.member)
+                    .map_or(peer.match_index.max(shipped), |s| s.meta.last.index)
             })
             .filter(|index| index.next() >= self.core.first())
             .min()

@@ -45,6 +45,7 @@ pub(super) struct Shipping<L: LogStore> {
     /// The open file and its position, unless a read job has it.
     reader: Option<(SnapReader<L>, u64)>,
     pub(super) last_contact: Micros,
+    started_at: Micros,
     offer_at: Micros,
 }
 
@@ -73,6 +74,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             meta,
             reader: None,
             last_contact: start,
+            started_at: start,
             offer_at: start,
         };
         self.shipping.insert(to, shipping);
@@ -123,6 +125,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Sends due offers, aborts transfers that have timed out, and starts reads.
     pub(super) fn pump_shipping(&mut self) {
         let now = self.now;
+        self.shipped.retain(|_, (_, until)| now < *until);
         let peers: Vec<MemberId> = self.shipping.keys().copied().collect();
         for to in peers {
             if self.shipping.get(&to).is_some_and(|s| s.term == LENT)
@@ -132,8 +135,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             let Some(shipping) = self.shipping.get_mut(&to) else { continue };
             let stall_timeout = STALL_TIMEOUT.max(shipping.meta.bytes / BYTES_PER_MICRO);
-            // The log no longer continues from this snapshot, so the receiver would need another one.
-            let is_outdated = shipping.meta.last.index.next() < self.core.first();
+            // The receiver was down, and can start with the newer snapshot.
+            let is_outdated =
+                self.newest_snapshot.as_ref().is_some_and(|it| it.last > shipping.meta.last);
             if is_outdated && !shipping.window.has_started()
                 || now >= shipping.last_contact + RECEIVER_TIMEOUT
                 || now >= shipping.window.advanced_at + stall_timeout
@@ -223,6 +227,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         match state {
             TransferState::Done => {
                 self.ship_backoff.remove(&from);
+                // The entries after a snapshot are rarely larger than it.
+                let until = now + 2 * now.saturating_sub(shipping.started_at);
+                self.shipped.insert(from, (shipping.meta.last.index, until));
                 return self.end_shipping(from, true);
             }
             TransferState::Failed => {

@@ -234,7 +234,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     ///
     /// - the store's durable index;
     /// - the newest verified snapshot, less `kept_entries`;
-    /// - any snapshot in transfer, because its receiver will need the entries after it.
+    /// - any snapshot in transfer or just sent, because its receiver will need the entries after it.
     ///
     /// The log's size limit overrides `kept_entries` and the transfers, which only save work.
     /// Nothing is compacted while states are disputed, because a diverged replica may need the log
@@ -245,7 +245,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         let Some(newest) = &self.newest_snapshot else { return };
         let tail = Index(newest.last.index.0.saturating_sub(self.config.kept_entries));
-        let shipping = self.shipping.values().map(|s| s.meta.last.index).min();
+        let shipped = self.shipped.values().map(|(index, _)| *index);
+        let shipping = self.shipping.values().map(|s| s.meta.last.index).chain(shipped).min();
         let bound = [Some(tail), Some(self.apply.applied.durable.index), shipping];
         let Some(through) = bound.into_iter().flatten().min() else { return };
         if through >= self.core.first() && through > self.build.compacted_by_count {

@@ -1,6 +1,8 @@
 //! The error of a request, independent of the protocol that carried it.
 
-use crate::condition::{Condition, Effect};
+pub(crate) mod condition;
+
+use condition::{Condition, Effect};
 use holdfast_consensus::capabilities::OlderMember;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;

@@ -38,6 +38,11 @@ fn catch_up(driver: &mut ScenarioDriver, needs_snapshot: bool) -> Verdict {
     driver.world.throttle(FOLLOWER, LEADER, pace, latency);
     driver.world.start(FOLLOWER)?;
     let (backlog, started) = (VALUES * VALUE_BYTES as u64, driver.world.now());
+    // The leader takes another snapshot meanwhile, which the follower must not need too.
+    driver.world.run_for(SECOND)?;
+    for _ in 0..VALUES * 3 / 4 {
+        driver.world.propose(LEADER, &Command::KvDelete { key: "none".into() })?;
+    }
     let in_log = (leader.commit.0 - leader.snapshot.0) * VALUE_BYTES as u64;
     // The window for entries is small here, and each takes a round trip.
     let round_trips = 10 + in_log / Limits::USUAL.window_bytes as u64;

@@ -57,6 +57,14 @@ impl Network {
         &mut self.links[from][to]
     }
 
+    /// Records that a message arrives twice or out of order.
+    pub(super) fn disturb(&mut self, from: usize, to: usize, message: &Message) {
+        if let Message::Append { term, .. } = message {
+            let disturbed = &mut self.deliveries[from][to].disturbed;
+            *disturbed = (*term).max(*disturbed);
+        }
+    }
+
     /// Ends all link faults other than cuts.
     pub(super) fn clear_link_faults(&mut self) {
         self.links.iter_mut().flatten().for_each(Link::clear_faults);
@@ -211,9 +219,8 @@ impl<S: Subject> WorldOf<S> {
         fate: Fate,
         message: Message,
     ) {
-        if let (Message::Append { term, .. }, Fate::Again | Fate::Held) = (&message, fate) {
-            let disturbed = &mut self.network.deliveries[from][to].disturbed;
-            *disturbed = (*term).max(*disturbed);
+        if matches!(fate, Fate::Again | Fate::Held) {
+            self.network.disturb(from, to, &message);
         }
         let copy = self.note_sent(from, to, &message, fate);
         self.trace.set_source(|| Source::Message(message.clone(), Some(at)));

@@ -117,6 +117,9 @@ impl Script {
         let Some((at, event)) = self.world.queue.remove(is_wanted) else { return false };
         let arrives = delay.map(|delay| at + delay);
         if let Some(arrives) = arrives {
+            if let Event::Deliver { to, message, .. } = &event {
+                self.world.network.disturb(node, *to, message);
+            }
             self.world.queue.push(arrives, event);
         }
         self.note(None, || What::life("rescheduled", "a message is dropped or delayed by hand"));

@@ -86,9 +86,7 @@ impl<'a> Prover<'a> {
                     node["properties"].get(it.0).is_some() == (keyword == "properties")
                 });
                 parts.sort_by_key(|(_, part)| part.is_object() || part.is_array());
-                all(parts
-                    .iter()
-                    .map(|(name, part)| self.accepts(of, of.property(node, name)?, part)))
+                all(parts.iter().map(|(key, it)| self.accepts(of, of.property(node, key)?, it)))
             }
             "items" | "prefixItems" => {
                 let parts = items(Some(value)).iter().enumerate();
