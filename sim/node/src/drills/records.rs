@@ -28,7 +28,7 @@ pub(super) fn are_kept(survivors: &[(String, u64)], machines: [&Machine; 2]) -> 
 }
 
 /// If the volume of a restored placement has survived, its node serves every acknowledged record. If the lost history
-/// has moved the partition, the node may report it missing instead, but must not start it anew.
+/// has moved the partition, the node may report it missing instead, but must not serve its trashed copy.
 pub(super) fn are_served(
     world: &World,
     survivors: &[(String, u64)],
