@@ -14,6 +14,7 @@ pub(crate) const NODES: [u8; 3] = [1, 2, 3];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) struct Cluster {
+    /// The guard of n1. The others keep theirs, because any restart without it can lose records.
     guard: &'static str,
     net: (String, TcpListener),
     brokers: [Option<Child>; 3],
@@ -68,7 +69,8 @@ impl Cluster {
         command.args(["--name", &format!("n{node}"), "--data-dir"]).arg(self.data(node));
         command.args(["--brokers", &all(7900), "--initial-members", &all(7700)]);
         command.args(["--http-addr", &format!("{net}.{node}:7600"), "--cluster-state", "new"]);
-        command.args(["--guard", self.guard, "--stop-with-stdin"]);
+        let guard = if node == 1 { self.guard } else { "on" };
+        command.args(["--guard", guard, "--stop-with-stdin"]);
         let log = File::create(self.data(node).with_extension("log")).expect("a log");
         let child = command.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
         self.brokers[usize::from(node - 1)] = Some(child);
