@@ -180,7 +180,7 @@ fn survive_file(path: &str, file: &mut File, loss: &mut dyn PowerLoss) {
     let differs = file.now.len() != file.durable.len();
     let newest = loss.file(path, touched.len(), differs);
     let len = if differs && newest { file.now.len() } else { file.durable.len() };
-    let mut after = file.durable.clone();
+    let mut after = file.durable.to_vec();
     after.resize(len, 0);
     touched.sort_unstable();
     for sector in touched {
@@ -195,9 +195,9 @@ fn survive_file(path: &str, file: &mut File, loss: &mut dyn PowerLoss) {
         }
     }
     file.middle.clear();
-    file.now.clone_from(&after);
+    file.now = Arc::new(after);
     file.truncate_holes();
-    file.durable = after;
+    file.durable = Arc::clone(&file.now);
 }
 
 pub(super) fn fate_bytes(

@@ -34,13 +34,13 @@ pub(super) enum SectorState {
     Lost,
 }
 
-/// A file.
+/// A file. Its contents are shared copy-on-write.
 #[derive(Clone, Debug, Default)]
 pub(super) struct File {
     /// The content that reads return.
-    pub(super) now: Vec<u8>,
+    pub(super) now: Arc<Vec<u8>>,
     /// The content on the device.
-    pub(super) durable: Vec<u8>,
+    pub(super) durable: Arc<Vec<u8>>,
     /// By sector; sectors beyond the end are clean.
     pub(super) state: Vec<SectorState>,
     /// The sectors that are not clean, in order of their first write.
@@ -112,15 +112,16 @@ impl File {
     }
 
     /// A file of the same kind with this content, all of it durable.
-    pub(super) fn with_content(&self, bytes: Vec<u8>) -> Self {
-        let (now, durable) = (bytes.clone(), bytes);
+    pub(super) fn with_content(&self, bytes: Arc<Vec<u8>>) -> Self {
+        let (now, durable) = (Arc::clone(&bytes), bytes);
         Self { now, durable, store: self.store, path_hash: self.path_hash, ..Self::default() }
     }
 
     /// Makes the dirty sectors durable, but not those that a failed sync has lost.
     fn flush(&mut self) {
-        self.durable.resize(self.now.len(), 0);
         let Self { now, durable, state, touched, middle, .. } = self;
+        let durable = Arc::make_mut(durable);
+        durable.resize(now.len(), 0);
         // Neighbours are copied together.
         let mut run = 0..0;
         let mut copy = |run: &std::ops::Range<usize>| {
@@ -221,8 +222,7 @@ impl Image {
             let ino = image.new_file(&path);
             image.used += bytes.len() as u64;
             if let Some(file) = image.inodes.get_mut(&ino).map(Arc::make_mut) {
-                file.now.clone_from(&bytes);
-                file.durable = bytes;
+                *file = file.with_content(Arc::new(bytes));
             }
             image.add_name(&path, ino);
         }
@@ -236,14 +236,13 @@ impl Image {
             if let Node::File(ino) = node
                 && let Some(file) = self.inodes.get(ino)
             {
-                files.insert(path.clone(), file.now.clone());
+                files.insert(path.clone(), file.now.to_vec());
             }
         }
         files
     }
 
-    /// Returns the durable content of the files under these directories. Fully synced files are
-    /// shared copy-on-write.
+    /// Returns the durable content of the files under these directories. No content is copied.
     pub(super) fn synced(&self, under: &[&str]) -> Self {
         let mut image = Self { next_ino: self.next_ino, ..Self::default() };
         for (path, node) in &self.durable_names {
@@ -256,7 +255,7 @@ impl Image {
                 let is_synced = file.touched.is_empty() && file.now.len() == file.durable.len();
                 let file = match is_synced {
                     true => Arc::clone(file),
-                    false => Arc::new(file.with_content(file.durable.clone())),
+                    false => Arc::new(file.with_content(Arc::clone(&file.durable))),
                 };
                 image.used += file.allocated();
                 image.inodes.insert(*ino, file);
@@ -680,15 +679,16 @@ impl Image {
         let file = self.get_mut(ino)?;
         let (len, end) = (file.now.len(), start + data.len());
         file.touch(start.min(len) / SECTOR, (end - 1) / SECTOR);
+        let now = Arc::make_mut(&mut file.now);
         if start >= len {
-            file.now.resize(start, 0);
-            file.now.extend_from_slice(data);
+            now.resize(start, 0);
+            now.extend_from_slice(data);
             return Ok(());
         }
         if end > len {
-            file.now.resize(end, 0);
+            now.resize(end, 0);
         }
-        file.now[start..end].copy_from_slice(data);
+        now[start..end].copy_from_slice(data);
         Ok(())
     }
 
@@ -706,7 +706,7 @@ impl Image {
         if low < high {
             file.touch(low / SECTOR, (high - 1) / SECTOR);
         }
-        file.now.resize(new, 0);
+        Arc::make_mut(&mut file.now).resize(new, 0);
         file.holes.extend(holes);
         file.truncate_holes();
         if new <= old {

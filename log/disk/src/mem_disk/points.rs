@@ -313,14 +313,14 @@ impl Outcome<'_> {
                 image.inodes.insert(*ino, Arc::clone(file));
                 continue;
             }
-            let mut bytes = file.durable.clone();
+            let mut bytes = file.durable.to_vec();
             bytes.resize(*len, 0);
             for (sector, content) in sectors {
                 let from = sector * SECTOR;
                 let to = (from + SECTOR).min(*len);
                 bytes[from..to].copy_from_slice(&content[..to - from]);
             }
-            image.inodes.insert(*ino, Arc::new(file.with_content(bytes)));
+            image.inodes.insert(*ino, Arc::new(file.with_content(Arc::new(bytes))));
         }
         image.reset_process();
         MemDisk::of(image)

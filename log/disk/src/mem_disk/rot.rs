@@ -14,6 +14,7 @@
 use super::MemDisk;
 use super::image::{Image, Ino, Node, SectorState};
 use std::io;
+use std::sync::Arc;
 
 /// A silent fault for the next write to a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,9 +36,9 @@ impl MemDisk {
         let at = usize::try_from(offset).unwrap_or(usize::MAX);
         let file = image.get_mut(ino)?;
         let mask = 1 << (bit & 7);
-        let byte = file.now.get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let byte = Arc::make_mut(&mut file.now).get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)?;
         *byte ^= mask;
-        if let Some(byte) = file.durable.get_mut(at) {
+        if let Some(byte) = Arc::make_mut(&mut file.durable).get_mut(at) {
             *byte ^= mask;
         }
         Ok(())
@@ -53,8 +54,8 @@ impl MemDisk {
         let file = image.get_mut(ino)?;
         for offset in bytes {
             let at = usize::try_from(offset).unwrap_or(usize::MAX);
-            *file.now.get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)? = 0;
-            if let Some(byte) = file.durable.get_mut(at) {
+            *Arc::make_mut(&mut file.now).get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)? = 0;
+            if let Some(byte) = Arc::make_mut(&mut file.durable).get_mut(at) {
                 *byte = 0;
             }
         }
