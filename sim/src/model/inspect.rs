@@ -43,6 +43,13 @@ impl Model {
         self.keys.get(key)?.expires
     }
 
+    /// The log time at which the next key or lease expires.
+    #[must_use]
+    pub fn next_expiry(&self) -> Option<Micros> {
+        let leases = self.history.iter().flat_map(|it| it.leases.values().map(|it| it.expires));
+        self.keys.values().filter_map(|it| it.expires).chain(leases).min()
+    }
+
     /// The number of partitions of all topics.
     #[must_use]
     pub fn partitions(&self) -> usize {

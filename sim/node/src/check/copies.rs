@@ -188,9 +188,18 @@ fn is_durable(machine: &Machine) -> Result<(), String> {
     Ok(())
 }
 
-/// The machine has no copy that it may remove, and no cursor that it never could.
-pub(crate) fn is_swept(model: &Model, machine: &Machine) -> Result<(), String> {
+/// The machine has no copy that it may remove, no cursor that it never could, and no trash from more than a day ago.
+pub(crate) fn is_swept(world: &World, machine: &Machine) -> Result<(), String> {
     let partitions = machine.node().and_then(|it| it.partitions()).ok_or("a node is starting")?;
+    let log = &world.ledger.borrow().metadata;
+    let (model, yesterday) =
+        (log.latest(), log.model(log.end_at(world.now().saturating_sub(KEPT_FOR))));
+    for entry in partitions.plane().trashed().map_err(|e| e.to_string())? {
+        let Ok(claim) = entry.reason.map(|it| it.claim) else { continue };
+        let is_due =
+            |model| holds(model, &claim) && claim.copy().is_none_or(|it| !was_abandoned(model, it));
+        ensure!(!is_due(yesterday) || !is_due(model), "{} keeps {}", machine.name, entry.name);
+    }
     for found in partitions.plane().list().map_err(|e| e.to_string())? {
         let copy = found.stamp.map_err(|e| e.to_string())?;
         for (_, cursor) in partitions.plane().cursors(&copy).map_err(|e| e.to_string())? {

@@ -3,8 +3,8 @@
 use super::ledger::Log;
 use super::quorum::{GROUPS, published};
 use super::{broken, ensure};
-use crate::world::World;
 use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::{ProcessId, World};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{LogId, MemberId, Micros, Recovered};
 use holdfast_fsm::store::STORE_FILE;
@@ -16,13 +16,16 @@ use std::fmt::Display;
 
 /// Recovering a log is too slow for each acknowledgement, so one in this many is checked.
 const SAMPLED: u64 = 64;
+/// So is verifying a store. After this many changes by one process, only one in eight is checked in full.
+const CHECKED_IN_FULL: u64 = 32;
 const FILES: &[&str] = &["identity", "formed", "promise", "log/", "snap/", STORE_FILE];
 
 /// What the directory of one replica held when it last changed.
 #[derive(Default)]
 pub(super) struct Durable {
     generation: u64,
-    /// The files were not read at their last change, because they may have been corrupt.
+    changes: (Option<ProcessId>, u64),
+    /// The files were not read at their last change, because they may have been corrupt or were not sampled.
     is_unknown: bool,
     /// The names of its files, and the start of the store, which each commit rewrites.
     names: Vec<String>,
@@ -82,6 +85,12 @@ impl Durable {
         {
             return Ok(());
         }
+        let count = if self.changes.0 == machine.process() { self.changes.1 + 1 } else { 0 };
+        self.changes = (machine.process(), count);
+        self.is_unknown = count > CHECKED_IN_FULL && count % 8 != 0;
+        if self.is_unknown && !is_due {
+            return Ok(());
+        }
         let is_same = |old: &Identity| {
             identity.as_ref().is_some_and(|new| {
                 new == old || new.member == old.member && old.state != IdentityState::Formed
@@ -98,7 +107,8 @@ impl Durable {
             "has {names:?}, but its identity is {identity:?}"
         );
         let Some(identity) = identity else { return Ok(()) };
-        if superblock != self.superblock {
+        if superblock != self.superblock && !self.is_unknown {
+            self.superblock = superblock;
             let options = StoreOptions {
                 group: GROUPS[group],
                 ..StoreOptions::small(identity.cluster, identity.epoch)
@@ -122,7 +132,7 @@ impl Durable {
         let snapshots =
             names.iter().filter_map(|it| it.strip_suffix(".snap")?.split_once('-')?.0.parse().ok());
         self.snapshot = snapshots.max().unwrap_or(0);
-        (self.names, self.superblock, self.identity) = (names, superblock, Some(identity.clone()));
+        (self.names, self.identity) = (names, Some(identity.clone()));
         self.check_order(world, at, &identity)
     }
 

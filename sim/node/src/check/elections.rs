@@ -2,8 +2,9 @@
 
 use super::ensure;
 use super::quorum::{service_time, truth};
+use crate::clients::operator::voters;
 use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, World, world};
+use crate::world::{MILLISECOND, SECOND, World, sleep, world};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::{MemberId, Term};
 
@@ -79,6 +80,57 @@ pub(super) fn on_transfer(
         now + 2 * world.setup.election() + service_time(world) + truth.lease;
     truth.sample(world);
     Ok(())
+}
+
+/// Unless a fault interferes, a node that is asked to stop does so soon, and first hands over each group that it leads.
+pub(crate) fn on_stop(world: &World, machine: &Machine) {
+    let (number, process, since, before) =
+        (machine.number, machine.process(), world.now(), truth(world));
+    let peers = Vec::from_iter(voters(world).into_iter().filter(|it| *it != number));
+    let led = [0, 1].map(|at| {
+        let (group, works) =
+            (&before.groups[at], peers.iter().all(|it| before.works(at, *it, since)));
+        let has_heirs = world.ledger.borrow().log(at).members().voters.len() > 1;
+        (group.leader() == Some(number) && works && has_heirs)
+            .then_some(group.replicas[number].term)
+    });
+    if !before.is_faultless(since) || can_stall(world) || machine.is_stopping() {
+        return;
+    }
+    let world = self::world();
+    world.clone().spawn(async move {
+        let machine = &world.machines[number];
+        while machine.process() == process && world.now() < since + 3 * SECOND {
+            sleep(5 * MILLISECOND).await;
+            let is_paused = machine.process() == process && !world.is_running(machine);
+            if is_paused || machine.is_slow(since) || machine.is_excused(since) {
+                return;
+            }
+        }
+        let truth = truth(&world);
+        let is_sound = |a: &usize| {
+            truth.hosts[*a].sound_from <= since
+                && peers.iter().chain([&number]).all(|b| truth.paths[*a][*b].sound_from <= since)
+        };
+        let is_steady = truth.groups.iter().all(|it| it.reconfigured_at < since);
+        if !peers.iter().all(is_sound) || !is_steady || world.ledger.borrow().is_closed {
+            return;
+        }
+        if machine.process() == process {
+            world.fail("duties", format!("{} does not stop", machine.name));
+        }
+        for (group, term) in truth
+            .groups
+            .iter()
+            .zip(led)
+            .filter(|it| it.1.is_some() && machine.exited.get() == process)
+        {
+            world.mark("handover");
+            if group.replicas.iter().all(|it| Some(it.term) <= term) {
+                world.fail("duties", format!("{} has stopped without handing over", machine.name));
+            }
+        }
+    });
 }
 
 /// Follows the rule for preferred leaders, and requires that a group which can elect a leader does.

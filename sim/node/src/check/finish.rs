@@ -1,15 +1,17 @@
 //! The checks after the faults have ended: the cluster must recover, and its duties must complete.
 
 use super::ensure;
+use super::quorum::truth;
 use super::rights::{Level, Right};
 use crate::clients::broker::{Activity, directory};
 use crate::clients::operator::{rules, voters};
-use crate::clients::request::{Request, json};
+use crate::clients::request::{Request, inside, json, number};
 use crate::clients::watcher::Watch;
 use crate::clients::{mvcc, pipeline, streams};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
+use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::{Context, Need, Service};
@@ -90,15 +92,45 @@ pub(crate) async fn settle(world: &World) {
     eventually(world, ("progress", WITHIN), async || is_settled()).await;
 }
 
-/// Writes a key, and returns the index.
+/// Waits until no earlier fault can explain a failure.
+pub(crate) async fn until_calm(world: &World) {
+    let is_calm = async || {
+        for group in 0..=usize::from(world.ledger.borrow().streams.end() > 0) {
+            let works = members(world).all(|it| truth(world).works(group, it.number, world.now()));
+            ensure!(works, "a member has no working quorum");
+        }
+        Ok(())
+    };
+    eventually(world, ("progress", WITHIN), is_calm).await;
+}
+
+/// Writes a value of this length, and returns the index.
+pub(crate) async fn write(
+    request: &Request,
+    key: &str,
+    length: usize,
+    ttl_ms: Option<u64>,
+) -> Result<u64, Error> {
+    let claim = request.claim(Right::key(Level::Write, key));
+    let value = request.world.writes.borrow_mut().begin(claim, length);
+    let put = Put { key: key.to_owned(), value, condition: Condition::None, ttl_ms };
+    let written = request.send(async |it: &Service, cx: Context| it.put(&cx, put).await).await?;
+    Ok(number(&json(&written), "index"))
+}
+
 pub(crate) async fn put(request: &Request) -> Result<u64, String> {
-    let value =
-        request.world.writes.borrow_mut().begin(request.claim(Right::key(Level::Write, "z")), 6);
-    let put = Put { key: "z".to_owned(), value, condition: Condition::None, ttl_ms: None };
-    let written =
-        request.send(async |service: &Service, cx: Context| service.put(&cx, put).await).await;
-    let written = written.map_err(|error| format!("a write fails: {}", error.message))?;
-    json(&written)["index"].as_u64().ok_or_else(|| "a write has no index".to_owned())
+    write(request, "z", 6, None).await.map_err(|it| format!("a write fails: {}", it.message))
+}
+
+pub(crate) async fn append(request: Request) -> Result<(), String> {
+    let failure = streams::append(request, streams::NAMES[0]).await?;
+    failure.map_or(Ok(()), |it| Err(format!("an append fails: {}", it.message)))
+}
+
+/// The node says that it votes in every group.
+pub(crate) async fn votes(world: &World, machine: &Machine) -> Result<(), String> {
+    let probe = inside(world, machine, async |node| Service::new(node).check_votes().await);
+    probe.await.ok_or("the node is down")?
 }
 
 /// The node takes a write, reports it to a watcher, and takes an event if there are streams.
@@ -115,12 +147,12 @@ async fn serves(world: &Rc<World>, machine: &Machine) -> Result<(), String> {
     );
     pipeline::responds(&request).await?;
     if world.ledger.borrow().streams.end() > 0 {
-        let failure = streams::append(request, streams::NAMES[0])
-            .await
-            .inspect_err(|why| world.fail("honest-results", why))?;
-        ensure!(failure.is_none(), "an append at {} fails: {failure:?}", machine.name);
+        append(request).await?;
+        if truth(world).works(1, machine.number, world.now()) {
+            keeps_healthy_streams(world, machine).await;
+        }
     }
-    Ok(())
+    votes(world, machine).await
 }
 
 fn has_expired(world: &World) -> Result<(), String> {
@@ -153,7 +185,7 @@ pub(crate) fn is_placed(world: &World) -> Result<(), String> {
         ensure!(directory(world, row, &row.owner).is_some(), "{owner} has no directory for {name}");
     }
     super::placement::has_met_goals(&ledger.metadata)?;
-    members(world).try_for_each(|it| super::copies::is_swept(ledger.metadata.latest(), it))
+    members(world).try_for_each(|it| super::copies::is_swept(world, it))
 }
 
 /// The preferred leader leads, and retention has removed old events and tombstones.

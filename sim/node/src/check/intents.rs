@@ -9,6 +9,8 @@ pub(crate) struct Intents {
     pub(crate) joins: BTreeSet<String>,
     pub(crate) votes: BTreeSet<String>,
     pub(crate) removals: BTreeSet<MemberId>,
+    /// The names of the members that were declared lost, although they may still run.
+    pub(crate) suspects: BTreeSet<String>,
     /// The nodes that may be handed the leadership of the metadata group, and until when.
     pub(crate) heirs: BTreeMap<String, Micros>,
     /// The nodes whose partitions may move without their records.

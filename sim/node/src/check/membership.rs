@@ -1,9 +1,12 @@
 //! Checks each committed configuration of the metadata group.
 
-use super::ensure;
 use super::ledger::Ledger;
-use crate::world::{SECOND, World};
+use super::quorum::{GROUPS, truth};
+use super::{ensure, finish};
+use crate::world::machine::Machine;
+use crate::world::{SECOND, World, sleep};
 use holdfast_consensus::{MemberId, Membership, Micros};
+use std::rc::Rc;
 
 /// The silence after which a rule may replace a member, less the drift of clocks.
 pub(crate) const SILENCE: Micros = 59 * SECOND;
@@ -34,6 +37,14 @@ pub(super) fn on_commit(world: &World, ledger: &Ledger) -> Result<(), String> {
                 || !is_replacement
                     && rules().any(|it| it["join"] == "learner" || it["join"] == "voter");
             ensure!(old.names.contains_key(&member) || may_join, "{name} was added unasked");
+            let is_unfit = |it: &Machine| {
+                it.outdated_until.get() == Micros::MAX
+                    || it.peer_token.get() != world.setup.has_peer_token.then_some('a')
+            };
+            ensure!(
+                !world.machines.iter().any(|it| it.name == *name && is_unfit(it)),
+                "the unfit node {name} has joined"
+            );
             let may_vote = intents.votes.contains(name)
                 || by_rule
                 || !is_replacement && rules().any(|it| it["join"] == "voter");
@@ -43,6 +54,7 @@ pub(super) fn on_commit(world: &World, ledger: &Ledger) -> Result<(), String> {
         for member in named(old).into_iter().filter(|it| has_left(old, new, it)) {
             if !intents.removals.contains(&member) {
                 ensure!(by_rule, "{name} was removed unasked");
+                world.mark("replaced-by-a-rule");
                 intents.replaced.retain(|(_, at)| world.now() - at < INTERVAL);
                 intents.replaced.push((old.voters.clone(), world.now()));
                 ensure!(
@@ -56,6 +68,41 @@ pub(super) fn on_commit(world: &World, ledger: &Ledger) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// A node says that it votes in every group only once each group that it knows has committed that.
+pub(crate) async fn audit_votes(world: Rc<World>, number: usize) {
+    let machine = &world.machines[number];
+    let lacks_vote = |group: usize| {
+        let (truth, ledger) = (truth(&world), world.ledger.borrow());
+        let (log, group) = (ledger.log(group), &truth.groups[group]);
+        let has_voted = |id| log.configurations(0..=log.end()).any(|it| it.is_voter(id));
+        log.end() >= group.committed.index.0.max(1)
+            && !group.replicas[number].id.is_some_and(has_voted)
+    };
+    while !world.ledger.borrow().is_closed {
+        let knows_streams = || {
+            world
+                .ledger
+                .borrow()
+                .metadata
+                .record(&format!("groups/{}", GROUPS[1]), machine.applied())["founded"]
+                .is_object()
+        };
+        let group = (0..2).find(|it| {
+            machine.node().is_some() && lacks_vote(*it) && (*it == 0 || knows_streams())
+        });
+        if let Some(group) = group
+            && finish::votes(&world, machine).await.is_ok()
+            && lacks_vote(group)
+        {
+            world.fail(
+                "health",
+                format!("{} claims a vote in group {}", machine.name, GROUPS[group]),
+            );
+        }
+        sleep(SECOND / 20).await;
+    }
 }
 
 fn has_left(old: &Membership, new: &Membership, member: &MemberId) -> bool {

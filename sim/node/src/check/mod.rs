@@ -5,6 +5,7 @@ pub(crate) mod copies;
 mod durable;
 pub(crate) mod elections;
 pub(crate) mod entries;
+mod expiry;
 pub(crate) mod finish;
 pub(crate) mod intents;
 pub(crate) mod ledger;
@@ -34,4 +35,4 @@ macro_rules! broken {
         [$(($text, $condition)),+].into_iter().find(|rule| !rule.1).map(|rule| rule.0)
     };
 }
-use broken;
+pub(crate) use broken;

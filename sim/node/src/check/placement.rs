@@ -2,7 +2,7 @@
 
 use super::ensure;
 use super::ledger::Log;
-use super::quorum::service_time;
+use super::quorum::{service_time, truth};
 use super::rights::texts;
 use crate::clients::broker::machine_of;
 use crate::world::{SECOND, World};
@@ -50,11 +50,16 @@ fn calm_since(world: &World, log: &Log) -> Option<u64> {
     let mut machines = members.names.keys().map(|id| truth.groups[0].machine_of(*id));
     let is_calm = truth.groups[0].reconfigured_at < since
         && machines.all(|it| it.is_some_and(|it| truth.works(0, it, since)));
+    present_since(world, log, since).filter(|_| is_calm)
+}
+
+/// The index at this time, if the volumes of all its placements exist.
+fn present_since(world: &World, log: &Log, since: Micros) -> Option<u64> {
     let is_present = |row: &Assignment| {
         [&row.owner, holder(row)].iter().all(|it| machine_of(world, it).is_some())
     };
     let first = log.end_at(since);
-    (is_calm && log.model(first).assignments().iter().all(is_present)).then_some(first)
+    log.model(first).assignments().iter().all(is_present).then_some(first)
 }
 
 /// The owner once the move is complete.
@@ -120,10 +125,41 @@ pub(crate) fn is_balanced(log: &Log, at: u64) -> bool {
 
 pub(super) fn on_goals(world: &World, log: &Log) -> Result<(), String> {
     let runs = |at| log.record("partitions", at)["rebalance"] == true;
-    if let Some(first) = calm_since(world, log).filter(|_| runs(log.end() - 1) && !runs(log.end()))
-    {
+    // A new leader first hears from the members, so an election is no excuse.
+    let since =
+        world.now().saturating_sub(2 * service_time(world) + world.truth.borrow().lease + SECOND);
+    let first = calm_since(world, log).or_else(|| {
+        present_since(world, log, since).filter(|_| world.truth.borrow().is_faultless(since))
+    });
+    if let Some(first) = first.filter(|_| runs(log.end() - 1) && !runs(log.end())) {
+        world.mark("rebalanced");
         let is_done = (first..log.end()).any(|at| runs(at) && is_balanced(log, at));
         ensure!(is_done, "a rebalance has ended with {:?}", log.latest().assignments());
+    }
+    Ok(())
+}
+
+/// True if the owner's volume is destroyed, or has been silent for long enough since it got the partition.
+fn was_silent(world: &World, log: &Log, row: &Assignment) -> bool {
+    let lost_at = |machine: usize| world.truth.borrow().groups[0].replicas[machine].lost_at;
+    machine_of(world, &row.owner)
+        .is_none_or(|it| log.end_at(lost_at(it.number)) >= row.stamp.incarnation)
+}
+
+/// A volume that has returned stops counting as lost, or its next short outage would cost its records.
+pub(super) fn withdraws_losses(world: &World) -> Result<(), String> {
+    let (truth, log) = (truth(world), &world.ledger.borrow().metadata);
+    let since = world.now().saturating_sub(SECOND + 2 * service_time(world));
+    for machine in world.machines.iter().filter(|it| truth.works(0, it.number, since)) {
+        let Some(Owner { node, volume }) = &*machine.owner.borrow() else { continue };
+        let mut goals = log.records("partitions", log.end_at(since));
+        let is_lost = goals.all(|it| {
+            texts(&it["draining"][node]["lost_disks"]).any(|it| it == volume.to_string())
+        });
+        ensure!(
+            !is_lost || !votes(log, node, log.end_at(since)),
+            "the volume of {node} has returned, but still counts as lost"
+        );
     }
     Ok(())
 }
@@ -214,7 +250,7 @@ fn check(
         }
         _ if new.forced_at.is_some() && new.forced_at != old.forced_at => {
             ensure!(
-                intents.lost.contains(from) && calm.is_none(),
+                intents.lost.contains(from) && calm.is_none() && was_silent(world, log, old),
                 "moved without the records of {from}, which is not lost"
             );
             world.records.borrow_mut().remove(&(new.topic.incarnation, new.partition));

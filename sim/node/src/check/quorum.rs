@@ -7,6 +7,7 @@ use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, ProcessId, SECOND, World};
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Term};
 use holdfast_host::{Phase, Published};
+use holdfast_log::Disk;
 use holdfast_sim::check::configurations::decides;
 use std::sync::Arc;
 
@@ -18,6 +19,10 @@ pub(super) const SAMPLE_EVERY: Micros = 20 * MILLISECOND;
 const RECONNECT: Micros = 1_500 * MILLISECOND;
 /// A group that a disk fault has stopped is reopened after five seconds. The machine's excuse covers three of them.
 const REOPEN: Micros = 2 * SECOND;
+/// A volume counts as lost after five seconds of silence, which may start a heartbeat before its fault.
+const LOST_AFTER: Micros = 4_700 * MILLISECOND;
+/// The share of each log in a disk budget is at least this many segments.
+const LOG_SEGMENTS: usize = 6;
 
 /// The time that a call may take with a working quorum: several commits, some of whose jobs are slow.
 pub(crate) const fn service_time(world: &World) -> Micros {
@@ -69,6 +74,9 @@ pub(crate) struct Replica {
     catches_up: (Micros, Index),
     /// Since when it, its leader, a quorum and the links between them have been without a fault.
     pub(crate) works_since: Option<Micros>,
+    /// When it last worked, and when it had last been out of order for long enough to count as lost.
+    pub(super) works_at: Micros,
+    pub(super) lost_at: Micros,
     /// When it may last have heard from a leader with a quorum, and when that leader may also have heard it.
     pub(crate) led_at: Micros,
     pub(crate) contact_at: Micros,
@@ -114,6 +122,7 @@ pub(crate) struct Truth {
     pub(crate) lease: Micros,
     /// How much later than it occurs a node may learn of something: packets are in flight, and its status is cached.
     pub(crate) slack: Micros,
+    faulty_at: Micros,
     sampled_at: Micros,
 }
 
@@ -126,6 +135,7 @@ impl Truth {
             groups: [group.clone(), group],
             lease: 0,
             slack: 0,
+            faulty_at: 0,
             sampled_at: 0,
         }
     }
@@ -133,6 +143,11 @@ impl Truth {
     /// True if the machine has had a working quorum in the group ever since this time.
     pub(crate) fn works(&self, group: usize, machine: usize, since: Micros) -> bool {
         self.groups[group].replicas[machine].works_since.is_some_and(|it| it <= since)
+    }
+
+    /// True if since this time the members have not changed, and neither they nor their links have had a fault.
+    pub(super) fn is_faultless(&self, since: Micros) -> bool {
+        self.faulty_at < since
     }
 
     /// True if by the time `at` the observer knew that the peer was down, or had been silent for this long.
@@ -149,11 +164,13 @@ impl Truth {
     /// Brings everything up to date.
     pub(super) fn sample(&mut self, world: &World) {
         let (now, ledger) = (world.now(), world.ledger.borrow());
-        let is_resumed = now - std::mem::replace(&mut self.sampled_at, now) > 5 * SAMPLE_EVERY;
+        let previous = std::mem::replace(&mut self.sampled_at, now);
+        let is_resumed = now - previous > 5 * SAMPLE_EVERY;
         let leases =
             ledger.metadata.records("members", 0).filter_map(|it| it["lease_reads_ms"].as_u64());
         self.lease = leases.max().unwrap_or(0).min(20_000) * MILLISECOND;
         let recovered = now + service_time(world);
+        self.sample_logs(world);
         for (machine, host) in world.machines.iter().zip(&mut self.hosts) {
             let is_new = std::mem::replace(&mut host.process, machine.process()) != host.process;
             let is_wiped = std::mem::replace(&mut host.generation, machine.generation.get())
@@ -187,6 +204,36 @@ impl Truth {
             let latest = self.sample_members(group, &published, &committed, due);
             self.sample_quorums(group, &latest, &committed);
             self.sample_contact(group, &latest, has_backlog);
+        }
+        let (group, members) = (&self.groups[0], ledger.metadata.members());
+        let machines = || members.names.keys().map(|it| group.machine_of(*it));
+        let is_sound = |a: usize| {
+            self.hosts[a].sound_from <= now
+                && machines().flatten().all(|b| self.paths[a][b].sound_from <= now)
+        };
+        // A fault has passed once every member works again.
+        let has_passed = |it| self.faulty_at < previous || self.works(0, it, now);
+        if group.reconfigured_at >= previous
+            || !machines().all(|it| it.is_some_and(|it| is_sound(it) && has_passed(it)))
+        {
+            self.faulty_at = now;
+        }
+    }
+
+    /// On a scaled-down disk, the workload or a backlog can outrun the snapshots. Such a log acts as on a full disk.
+    fn sample_logs(&self, world: &World) {
+        for machine in world.machines.iter().filter(|_| world.setup.disk_budget.is_some()) {
+            let is_full = |group| {
+                let why =
+                    published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone());
+                let files = || machine.disk().list(&format!("{}/log", Machine::directory(group)));
+                why.is_some_and(|it| it.contains("exceeds its share"))
+                    && files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
+                    && (world.is_turbulent() || !self.works(group, machine.number, world.now()))
+            };
+            if (0..GROUPS.len()).any(is_full) {
+                machine.excused_until.update(|it| it.max(world.now() + SECOND));
+            }
         }
     }
 
@@ -301,6 +348,11 @@ impl Truth {
         group.vacant_since = is_vacant.then(|| group.vacant_since.unwrap_or(now));
         for (replica, works) in group.replicas.iter_mut().zip(works) {
             replica.works_since = works.then(|| replica.works_since.unwrap_or(now));
+            if works {
+                replica.works_at = now;
+            } else if now >= replica.works_at + LOST_AFTER {
+                replica.lost_at = now;
+            }
         }
     }
 

@@ -7,6 +7,8 @@ use holdfast_consensus::{MemberId, Membership, Micros};
 
 /// No rule promotes a learner while a voter has been silent for this long.
 const UNAVAILABLE_AFTER: Micros = 2 * SECOND;
+/// A member counts as lost after a second of silence, which may start a heartbeat before its fault.
+const LOST_AFTER: Micros = 700 * MILLISECOND;
 
 /// The leader has planned the change after the time `since`.
 pub(super) fn on_start(
@@ -60,6 +62,12 @@ pub(super) fn on_start(
         }
     }
     for node in old.voters.iter().filter(|it| group == 0 && !new.voters.contains(it)) {
+        let machine = all.machine_of(*node).filter(|_| all.leader() == Some(leader));
+        ensure!(
+            !world.intents.borrow().suspects.contains(&old.name_of(*node))
+                || machine.is_none_or(|it| now > all.replicas[it].works_at + LOST_AFTER),
+            "removes {node} as lost, although it has just worked"
+        );
         is_prepared(world, leader, *node, since)?;
     }
     // The plan follows a barrier, which has a timeout.
@@ -80,6 +88,8 @@ fn is_prepared(world: &World, leader: usize, node: MemberId, since: Micros) -> R
     let since = if is_prompt { planned.max(since) } else { since };
     let machine =
         truth.groups[0].machine_of(node).filter(|it| world.machines[*it].is_enabled.get());
+    let machine =
+        machine.filter(|it| !world.intents.borrow().suspects.contains(&world.machines[*it].name));
     let member = machine.and_then(|it| truth.groups[1].replicas[it].id).filter(|_| is_prompt);
     ensure!(
         member.is_none_or(|it| !world.ledger.borrow().streams.members().is_voter(it)),

@@ -1,9 +1,10 @@
 //! Runs the checkers of the replicas at the steps at which their rules can break.
 
 use super::durable::Durable;
+use super::expiry::LogTime;
 use super::quorum::{GROUPS, SAMPLE_EVERY};
 use super::status::Reported;
-use super::{durable, elections};
+use super::{durable, elections, placement};
 use crate::world::World;
 use crate::world::machine::Machine;
 use holdfast_consensus::event::{Event, RoleKind};
@@ -23,6 +24,7 @@ pub(crate) struct Steps {
     /// The groups in which the current step has changed a role or a configuration, and a durable state.
     is_republished: [bool; 2],
     is_rewritten: [bool; 2],
+    log_time: LogTime,
     audit_at: Micros,
 }
 
@@ -90,6 +92,7 @@ pub(crate) fn on_send(world: &World, group: u64, to: MemberId, message: &Message
 /// Checks what a graceful stop leaves behind.
 pub(crate) fn on_exit(world: &World) {
     world.steps.borrow_mut().is_rewritten = [true; 2];
+    world.current_machine().inspect(|it| it.exited.set(it.process()));
     world.mark("stopped-gracefully");
 }
 
@@ -121,6 +124,8 @@ pub(crate) fn after_step(world: &World, machine: Option<&Machine>) {
     if world.now() >= steps.audit_at {
         steps.audit_at = world.now() + SAMPLE_EVERY;
         world.check("elections", elections::audit(world));
+        world.check("expiry", steps.log_time.audit(world));
+        world.check("no-data-loss", placement::withdraws_losses(world));
         for machine in &world.machines {
             (0..GROUPS.len()).for_each(|group| steps.check_status(world, (machine, group)));
         }

@@ -25,7 +25,6 @@ pub(crate) enum Activity {
     Writing,
     /// They complete moves, but write no new records.
     Copying,
-    Stopped,
 }
 
 /// The machine that has this volume.
@@ -131,8 +130,7 @@ async fn deliver(world: Rc<World>, batch: Batch, response: oneshot::Sender<u64>)
     let response = Some(response).filter(|_| !is_late);
     sleep(target.random() % if is_late { 500 * MILLISECOND } else { 5 * MILLISECOND }).await;
     let count = batch.records.end.saturating_sub(batch.records.start).min(1 + target.random() % 16);
-    let copies =
-        target.copies.borrow().clone().filter(|_| world.brokers.get() != Activity::Stopped);
+    let copies = target.copies.borrow().clone();
     let receive =
         async move |_| copies?.receive(&batch.ticket, move |it| add(it, count)).await.ok();
     if let Some((length, response)) = inside(&world, target, receive).await.flatten().zip(response)

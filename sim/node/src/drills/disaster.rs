@@ -161,9 +161,10 @@ pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), Stri
     let [metadata, streams] = [Survivor::read(machine, 0)?, Survivor::read(machine, 1)?];
     let mut consent =
         Consent { others_are_lost: false, accept_loss: drill.slot.one_in("accepts", 4) };
+    let mut fuses = [20, 50, 150, 150].into_iter();
     let (record, folder) = loop {
-        let is_interrupted = consent.others_are_lost && machine.random().is_multiple_of(2);
-        machine.disk().set_fuse(is_interrupted.then(|| 1 + machine.random() % 150));
+        let fuse = if consent.others_are_lost { fuses.next() } else { None };
+        machine.disk().set_fuse(fuse.map(|most| 1 + machine.random() % most));
         let failed = machine.disk().counts().failed;
         (0..machine.random() % 3).for_each(|_| plan_failure(machine));
         let command = move || {

@@ -1,57 +1,55 @@
-//! Situations that a seed plays out after the faults have ended.
-//!
-//! While faults strike at random, almost any rejection or delay has an excuse. A drill causes one known fault in a
-//! healthy cluster, so it can require exactly what the manual promises. It also reaches the timers that are longer than
-//! the workload.
+//! Generates the situations that random faults seldom produce. Seeds take turns with them.
 
+mod abandon;
 mod disaster;
-mod expiry;
-mod members;
-mod partitions;
+mod incidents;
 mod records;
 mod rivals;
 mod rollback;
-mod serving;
 mod survivor;
 
-use crate::check::finish;
-use crate::clients::export::Backup;
-use crate::clients::operator::{self, Command, voters};
+use crate::check::finish::{self, WITHIN, eventually};
+use crate::clients::calls::execute;
+use crate::clients::export::{Backup, Export};
+use crate::clients::operator::{self, voters};
+use crate::clients::request::Request;
 use crate::slots::{self, Slot, pick};
 use crate::storage;
 use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, World, sleep};
-use holdfast_consensus::Micros;
+use crate::world::{SECOND, World, sleep};
+use holdfast_service::Need;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
-/// The cluster is healthy again after each of these. The weights reflect the virtual time that they take.
-const DRILLS: &[(&str, u64)] = &[
-    ("none", 110),
-    ("false-alarm", 12),
-    ("lost-volume", 7),
-    ("limits", 6),
-    ("spread", 10),
-    ("next-day", 6),
-    ("absent-voter", 4),
-    ("live-member", 6),
-    ("two-departures", 6),
-    ("automatic-replacement", 1),
-    ("idle-ttl", 6),
-    ("outage", 5),
-    ("full-disks", 10),
-    ("cut-off", 6),
-    ("handover", 5),
-    ("unfit-newcomer", 5),
-    ("wiped-founder", 3),
-    ("streams-election", 6),
+/// For each turn: the incident during the workload, the one after it, the storage scenario, and the end of the run.
+/// The number of turns is coprime to that of the pairs of features.
+const TURNS: [[&str; 4]; 14] = [
+    ["false-alarm", "replaced-by-a-rule", "", ""],
+    ["rebalanced", "", "corruption", ""],
+    ["", "", "", "import"],
+    ["lost-volume", "day-passed", "", "rollback"],
+    ["absent-voter", "", "quota", "clone"],
+    ["handover", "streams-election", "full-disks", ""],
+    ["cut-off", "", "flips", ""],
+    ["two-departures", "", "quota-with-history", ""],
+    ["live-member", "", "corruption", ""],
+    ["", "", "", "recover"],
+    ["unfit-newcomer", "idle-ttl", "", "rollback-of-streams"],
+    ["wiped-founder", "", "quota", "rival"],
+    ["outage", "limits", "", "abandon"],
+    ["", "", "distance", ""],
 ];
 
-/// These end the run.
-const ROLLBACKS: &[(&str, u64)] =
-    &[("none", 12), ("rollback", 3), ("rollback-of-streams", 2), ("clone", 1), ("rival", 2)];
+fn plan(turn: u64) -> [&'static str; 4] {
+    pick(&TURNS, usize::try_from(turn).expect("turns wrap around"))
+}
 
-/// One drill, with the voter that it concerns.
+/// The chance, in thousandths, that this turn has one of these situations.
+pub(crate) fn share(turn: u64, kinds: &[&str]) -> u64 {
+    1000 * u64::from(plan(turn).iter().any(|it| kinds.contains(it)))
+}
+
+/// One situation, with the voter that it concerns.
 struct Drill<'a> {
     world: &'a Rc<World>,
     slot: Slot,
@@ -60,13 +58,24 @@ struct Drill<'a> {
     voters: usize,
 }
 
+/// Draws the situation in a column of this turn. A tape may name any other.
+fn draw(world: &World, number: u64, column: usize) -> Option<Slot> {
+    let planned = plan(world.setup.turn)[column];
+    let kinds = [""].iter().chain(TURNS.as_flattened().iter().filter(|it| !it.is_empty()));
+    let kinds = Vec::from_iter(kinds.map(|it| (*it, u64::from(*it == planned))));
+    slots::draw(world, (Stream::Act, Actor::World), number, &kinds)
+}
+
 impl<'a> Drill<'a> {
-    fn draw(world: &'a Rc<World>, number: u64, kinds: &[(&'static str, u64)]) -> Option<Self> {
-        let (slot, voters) =
-            (slots::draw(world, (Stream::Act, Actor::World), number, kinds)?, voters(world));
+    /// Most situations take a voter away, so this first adds voters until there are three.
+    async fn new(world: &'a Rc<World>, slot: Slot) -> Self {
+        while voters(world).len() < 3 && !world.setup.is_doomed {
+            operator::join(world, &Slot { variant: 1, ..slot }).await;
+        }
+        let voters = voters(world);
         let machine = &world.machines[pick(&voters, slot.target)];
         tracing::info!("DRILL {} {}", slot.kind, machine.name);
-        Some(Self { world, slot, machine, voters: voters.len() })
+        Self { world, slot, machine, voters: voters.len() }
     }
 
     /// Another voter.
@@ -75,83 +84,71 @@ impl<'a> Drill<'a> {
             Vec::from_iter(voters(self.world).into_iter().filter(|it| *it != self.machine.number));
         &self.world.machines[pick(&others, self.slot.machine)]
     }
-}
 
-/// Repeats a command for a while, without allowing its effect.
-async fn insist(world: &Rc<World>, command: &Command, duration: Micros) {
-    let until = world.now() + duration;
-    for attempt in (1..).take_while(|_| world.now() < until) {
-        // Whether it is rejected or stays pending is the cluster's choice.
-        command.attempt(world, attempt, 200).await.ok();
-        sleep(50 * MILLISECOND).await;
+    fn request(&self) -> Request {
+        Request::by_owner(self.world, self.machine.number, Need::Recent)
+    }
+
+    /// Retries a step until it succeeds, which it must once the faults have ended.
+    async fn retry(&self, step: impl AsyncFnMut() -> Result<(), String>) {
+        let left = self.world.setup.duration.saturating_sub(self.world.now());
+        eventually(self.world, ("progress", left + WITHIN), step).await;
     }
 }
 
-/// Gives the brokers a topic, so that a disaster finds records in place.
+/// Gives the brokers a topic and takes an export, so that a disaster finds records and a backup in place.
 pub(crate) async fn before_disaster(world: Rc<World>) {
     let new = serde_json::json!({ "name": "data-precious", "partitions": 4 });
-    while !world.ledger.borrow().is_closed
-        && partitions::create_topic(&world, 0, &new).await.is_err()
-    {
-        sleep(100 * MILLISECOND).await;
+    for machine in (0..world.setup.nodes).cycle().take_while(|_| world.is_turbulent()) {
+        sleep(SECOND / 10).await;
+        let request = || Request::by_owner(&world, machine, Need::Recent);
+        if incidents::create_topic(request(), &new).await.is_ok()
+            && !world.records.borrow().is_empty()
+            && execute(request(), Export::with_pause(&world, 0)).await.is_ok()
+        {
+            return;
+        }
     }
 }
 
 /// Ends the cluster at once, whatever it is doing, and continues from a member's disk or from the last export.
 pub(crate) async fn disaster(world: &Rc<World>, backup: Option<Backup>) {
-    let Some(drill) = Drill::draw(world, 0, &[("none", 0), ("import", 1), ("recover", 1)]) else {
-        return;
-    };
-    let lost = disaster::lose_cluster(world).await;
-    match backup.filter(|_| drill.slot.kind == "import") {
+    let Some(slot) = draw(world, 0, 3) else { return };
+    let slot = if backup.is_some() { slot } else { Slot { kind: "recover", ..slot } };
+    let (drill, lost) = (Drill::new(world, slot).await, disaster::lose_cluster(world).await);
+    match backup.filter(|_| slot.kind == "import") {
         Some(backup) => disaster::import(&drill, backup, lost).await,
         None => world.check("backup", disaster::recover_from(drill, lost).await),
     }
 }
 
+/// Causes an incident while the clients and the faults run.
+pub(crate) async fn under_load(world: &Rc<World>) {
+    let Some(slot) = draw(world, 1, 0) else { return };
+    sleep(world.setup.duration.saturating_sub(world.now()) / 8 * slot.pick("start", &[2, 3, 5]))
+        .await;
+    let _operator = world.operator.lock().await;
+    if !voters(world).is_empty() {
+        Drill::new(world, slot).await.cause().await;
+    }
+}
+
+/// Causes what needs an idle cluster. The first incident is repeated if other faults have spoiled it.
 pub(crate) async fn run(world: &Rc<World>) {
-    // The timers are too short for a quorum that needs the distant machine.
-    if world.setup.distance > 0 {
-        return;
+    let is_spoiled = !world.marks.borrow().contains_key(plan(world.setup.turn)[0]);
+    let again = if is_spoiled { draw(world, 4, 0) } else { None };
+    for slot in again.into_iter().chain(draw(world, 2, 1)) {
+        let drill = Drill::new(world, slot).await;
+        finish::until_calm(world).await;
+        drill.cause().await;
+        finish::run(world).await;
     }
-    if world.setup.has_corruption {
-        return storage::run(world).await;
-    }
-    storage::space::run(world).await;
-    storage::flips::run(world).await;
-    for number in 1..=2 {
-        let Some(mut drill) = Drill::draw(world, number, DRILLS) else { continue };
-        // Most drills take a voter away.
-        while drill.voters < 3 {
-            operator::join(world, &Slot { variant: 1, ..drill.slot }).await;
-            drill.voters += 1;
-        }
-        let (property, verdict) = match drill.slot.kind {
-            "spread" => ("placement", partitions::spread(&drill).await),
-            "next-day" => ("no-data-loss", partitions::next_day(&drill).await),
-            "idle-ttl" => ("expiry", serving::idle_ttl(&drill).await),
-            "outage" => ("expiry", expiry::outage(&drill).await),
-            "full-disks" => ("expiry", expiry::full_disks(&drill).await),
-            "unfit-newcomer" => ("membership", members::unfit_newcomer(&drill).await),
-            "wiped-founder" => ("identity", members::wiped_founder(&drill).await),
-            "streams-election" => ("no-data-loss", serving::streams_election(&drill).await),
-            "false-alarm" => ("no-data-loss", partitions::false_alarm(&drill).await),
-            "lost-volume" => ("drain", partitions::lost_volume(&drill).await),
-            "limits" => ("placement", partitions::limits(&drill).await),
-            "two-departures" => ("membership", members::two_departures(&drill).await),
-            "absent-voter" => ("membership", members::absent_voter(&drill).await),
-            "live-member" => ("membership", members::live_member(&drill).await),
-            "automatic-replacement" => ("membership", members::automatic_replacement(&drill).await),
-            "cut-off" => ("health", serving::cut_off(&drill).await),
-            "handover" => ("duties", serving::handover(&drill).await),
-            other => unreachable!("there is no drill {other}"),
-        };
-        world.check(property, verdict);
-        finish::settle(world).await;
-    }
-    if let Some(drill) = Drill::draw(world, 0, ROLLBACKS).filter(|it| it.voters >= 3) {
-        match drill.slot.kind {
-            "clone" => world.check("identity", members::clone(&drill).await),
+    storage::run(world, draw(world, 3, 2)).await;
+    if let Some(slot) = draw(world, 0, 3).filter(|_| !world.setup.is_doomed) {
+        let drill = Drill::new(world, slot).await;
+        match slot.kind {
+            "abandon" => world.check("no-data-loss", abandon::run(&drill).await),
+            "clone" => world.check("identity", rivals::clone(&drill).await),
             "rival" => world.check("identity", rivals::run(&drill).await),
             _ => rollback::run(&drill).await,
         }

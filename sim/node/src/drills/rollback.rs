@@ -5,7 +5,6 @@ use crate::check::ensure;
 use crate::check::finish::{self, eventually, members};
 use crate::check::quorum::published;
 use crate::clients::request::Request;
-use crate::clients::streams;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, sleep};
 use holdfast_host::Phase;
@@ -13,14 +12,12 @@ use holdfast_service::Need;
 
 pub(super) async fn run(drill: &Drill<'_>) {
     let Drill { world, machine, slot, .. } = *drill;
-    let of_streams = slot.kind == "rollback-of-streams" && world.ledger.borrow().streams.end() > 0;
+    let of_streams = slot.kind == "rollback-of-streams";
     let prefix = Machine::directory(of_streams.into());
     let request = || Request::by_owner(world, machine.number, Need::Recent);
     let write = async || {
         finish::put(&request()).await?;
-        let failure =
-            if of_streams { streams::append(request(), streams::NAMES[0]).await? } else { None };
-        failure.map_or(Ok(()), |error| Err(error.message))
+        if of_streams { finish::append(request()).await } else { Ok(()) }
     };
     // Afterwards the peers have stored everything about the member but its acknowledgements.
     eventually(world, ("progress", 10 * SECOND), &write).await;

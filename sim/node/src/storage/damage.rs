@@ -19,6 +19,7 @@ pub(super) const KINDS: &[(&str, u64)] = &[
     ("entry", 2),
     ("sealed-entry", 2),
     ("segment", 4),
+    ("last-segment", 1),
     ("snapshot", 2),
     ("store", 3),
     ("store-and-snapshot", 2),
@@ -73,6 +74,10 @@ impl Victim<'_> {
             "segment" if !segments.is_empty() => {
                 let (file, durable) = slot.pick("file", &segments);
                 spoil(&file, durable, 5)?;
+                return Ok(Promise::HealsOrStops);
+            }
+            "last-segment" => {
+                segments.pop().map_or(Ok(()), |(file, _)| self.apply(&file, Change::Lose))?;
                 return Ok(Promise::HealsOrStops);
             }
             "store" | "snapshot" | "store-and-snapshot" => {

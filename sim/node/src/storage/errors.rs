@@ -1,4 +1,4 @@
-//! Full disks and failed operations.
+//! Generates full disks and failed operations.
 
 use crate::slots::Slot;
 use crate::world::machine::Machine;

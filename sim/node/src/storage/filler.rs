@@ -1,9 +1,7 @@
-//! A client that writes many numbered keys through one member.
+//! Generates writes of many numbered keys through one member.
 
 use crate::check::ensure;
-use crate::check::finish::{WITHIN, eventually, members};
-use crate::check::quorum::truth;
-use crate::check::rights::{Level, Right};
+use crate::check::finish::{until_calm, write};
 use crate::clients::calls::execute;
 use crate::clients::export::Export;
 use crate::clients::operator::voters;
@@ -12,7 +10,6 @@ use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, World, sleep};
 use holdfast_node::error::Error;
-use holdfast_service::keys::{Condition, Put};
 use holdfast_service::{Context, Need, Service};
 use std::rc::Rc;
 
@@ -27,21 +24,11 @@ pub(super) fn key(number: u64) -> String {
     format!("~{number:04}")
 }
 
-/// Waits until no earlier fault can explain a failure.
-pub(super) async fn until_calm(world: &World) {
-    let is_calm = async || {
-        let works = members(world).all(|it| truth(world).works(0, it.number, world.now()));
-        ensure!(works, "a member has no working quorum");
-        Ok(())
-    };
-    eventually(world, ("progress", WITHIN), is_calm).await;
-}
-
 impl<'a> Filler<'a> {
     pub(super) async fn new(world: &'a Rc<World>, slot: Slot) -> Self {
         until_calm(world).await;
         let machine = &world.machines[pick(&voters(world), slot.target)];
-        let value_bytes = slot.pick("value", &[3_500, 5_000, 7_500]);
+        let value_bytes = slot.pick("value", &[5_000, 7_500, 7_500]);
         tracing::info!("DRILL {} {} with values of {value_bytes} bytes", slot.kind, machine.name);
         Self { world, machine, slot, value_bytes }
     }
@@ -57,13 +44,7 @@ impl<'a> Filler<'a> {
     pub(super) async fn put(&self, number: u64) -> Result<(), Error> {
         // The disks are scaled down, but the timers are not. This rate still reaches a quota within seconds.
         sleep(20 * MILLISECOND).await;
-        let (key, request) = (key(number), self.request());
-        let claim = request.claim(Right::key(Level::Write, &key));
-        let value = self.world.writes.borrow_mut().begin(claim, self.value_bytes);
-        let put = Put { key, value, condition: Condition::None, ttl_ms: None };
-        request
-            .send(async |service: &Service, cx: Context| service.put(&cx, put).await.map(drop))
-            .await
+        write(&self.request(), &key(number), self.value_bytes, None).await.map(drop)
     }
 
     pub(super) async fn write(&self, numbers: impl Iterator<Item = u64>) -> Result<(), String> {

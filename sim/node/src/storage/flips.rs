@@ -3,35 +3,18 @@
 use super::damage::{Failure, Victim};
 use super::filler::{Filler, key};
 use crate::check::ensure;
-use crate::check::finish::{self, WITHIN};
+use crate::check::finish::WITHIN;
 use crate::clients::export::rows_of;
 use crate::clients::request::is_verdict;
-use crate::slots;
 use crate::world::World;
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_service::{Consistency, Context, Service};
-use holdfast_sim::choices::{Actor, Stream};
 use holdfast_sim::damage::Change;
-use std::rc::Rc;
 
-/// What meets the flipped bits first. Writes lead to checkpoints and snapshots.
-const KINDS: &[(&str, u64)] =
-    &[("none", 1), ("flip-and-read", 1), ("flip-and-export", 1), ("flip-and-write", 1)];
 /// The state must exceed the caches, or nothing would read the file.
 const STATE_KIB: u64 = 512;
 
-pub(crate) async fn run(world: &Rc<World>) {
-    if world.setup.cache_kib <= STATE_KIB
-        && let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), 4, KINDS)
-    {
-        let filler = Filler::new(world, slot).await;
-        let describe = |why| format!("{} after `{}`: {why}", filler.machine.name, slot.kind);
-        world.check("corruption", strike(&filler).await.map_err(describe));
-        finish::settle(world).await;
-    }
-}
-
-async fn strike(filler: &Filler<'_>) -> Result<(), Failure> {
+pub(super) async fn run(filler: &Filler<'_>) -> Result<(), Failure> {
     let Filler { world, machine, slot, .. } = *filler;
     let (victim, keys) = (Victim { machine, group: 0, slot }, filler.keys_in(STATE_KIB << 10));
     filler.write(0..keys).await?;
@@ -41,10 +24,10 @@ async fn strike(filler: &Filler<'_>) -> Result<(), Failure> {
     (0..keys).step_by(16).try_for_each(|number| flip(world, &victim, &key(number)))?;
     // Any request may fail until the store is rebuilt.
     for number in 0..keys {
-        match slot.kind {
-            "flip-and-read" => read(filler, key(number)).await?,
-            "flip-and-export" if number == 0 => drop(filler.export(0).await),
-            "flip-and-write" => drop(filler.put(1).await),
+        match slot.pick("first use", &["read", "export", "write"]) {
+            "read" => read(filler, key(number)).await?,
+            "export" if number == 0 => drop(filler.export(0).await),
+            "write" => drop(filler.put(1).await),
             _ => {}
         }
     }

@@ -1,22 +1,16 @@
-//! The workload fills a small disk. The nodes stay within their budget, and the cluster needs no operator.
+//! Fills the disks, and checks that the nodes stay within their budget and need no operator.
 
 use super::filler::Filler;
 use crate::check::ensure;
-use crate::check::finish::{WITHIN, eventually, members};
-use crate::clients::operator::{Command, rules};
+use crate::check::finish::{WITHIN, eventually, members, write};
+use crate::clients::operator::set_rule;
 use crate::clients::request::Request;
-use crate::slots;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::{Disk, DiskFile, Mode};
 use holdfast_node::error::{Error, Kind};
-use holdfast_service::{Context, Need, Service};
-use holdfast_sim::choices::{Actor, Stream};
-use std::rc::Rc;
-
-/// A `budget` is only a setting. A `volume` also has no more space than that.
-const KINDS: &[(&str, u64)] = &[("none", 0), ("budget", 1), ("volume", 1)];
+use holdfast_service::{Consistency, Context, Need, Service};
 
 /// True if the keys took so much of the budget that the quota, about a fifth of it, may reject a request.
 pub(crate) fn may_be_at_quota(request: &Request) -> bool {
@@ -25,20 +19,20 @@ pub(crate) fn may_be_at_quota(request: &Request) -> bool {
     request.world.setup.disk_budget.is_some_and(|budget| bytes >= budget / 8)
 }
 
-pub(crate) async fn run(world: &Rc<World>) {
-    let Some(budget) = world.setup.disk_budget else { return };
-    let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), 3, KINDS) else { return };
-    let filler = Filler::new(world, slot).await;
-    for machine in members(world).filter(|_| slot.kind == "volume") {
+/// The budget is only a setting, or the volumes also have no more space than that.
+pub(super) async fn quota(filler: &Filler<'_>) -> Result<(), String> {
+    let world = filler.world;
+    let Some(budget) = world.setup.disk_budget else { return Ok(()) };
+    for machine in members(world).filter(|_| filler.slot.one_in("volume", 2)) {
         machine.disk().set_budget(Some(budget));
     }
     let verdict = tokio::select! {
         biased;
         verdict = audit(world, budget) => verdict,
-        verdict = fill_and_delete(&filler, budget) => verdict,
+        verdict = fill_and_delete(filler, budget) => verdict,
     };
-    world.check("disk-space", verdict);
     members(world).for_each(|machine| machine.disk().set_budget(None));
+    verdict
 }
 
 async fn audit(world: &World, budget: u64) -> Result<(), String> {
@@ -66,7 +60,7 @@ fn allocated(machine: &Machine, path: &str) -> u64 {
 
 async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String> {
     let (world, keys) = (filler.world, filler.keys_in(budget));
-    if filler.slot.one_in("history", 3) {
+    if filler.slot.kind == "quota-with-history" {
         let enable = async |service: &Service, cx: Context| {
             service.enable_history(&cx).await.map_err(Error::from)
         };
@@ -88,9 +82,7 @@ async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String>
     tracing::info!("DRILL the quota is reached at {count} keys");
     world.mark(if has_history { "quota-with-history" } else { "quota-without-history" });
     filler.write((0..count).map(|it| it * 7 % count)).await?;
-    let mut changed = rules(world);
-    changed["replace_after_s"] = 61.into();
-    Command::Rules(changed).repeat(world).await;
+    set_rule(world, "replace_after_s", 61.into()).await;
     filler.export(0).await?;
 
     let store = format!("{}/{STORE_FILE}", Machine::directory(0));
@@ -109,5 +101,51 @@ async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String>
         eventually(world, ("disk-space", 3 * WITHIN), has_shrunk).await;
         world.mark("space-returned");
     }
+    Ok(())
+}
+
+/// While all disks are full, reads and renewals work, and whatever is not renewed expires.
+pub(super) async fn full_disks(filler: &Filler<'_>) -> Result<(), String> {
+    let (world, ttl) = (filler.world, 3);
+    let put = async |key, length| write(&filler.request(), key, length, Some(1_000 * ttl)).await;
+    let grant = async move |it: &Service, cx: Context| Ok(it.grant_lease(&cx, 0, ttl).await?.id);
+    // There are no leases while history is off.
+    let grant = async || filler.request().send(grant).await.ok();
+    let (held, dropped, alive, dead) =
+        tokio::join!(put("held", 6), put("dropped", 6), grant(), grant());
+    let held = dropped.and(held).map_err(|it| it.message)?;
+    let fill = || {
+        for machine in members(world) {
+            machine.excused_until.set(world.now() + WITHIN);
+            machine.disk().set_budget(Some(machine.disk().used()));
+        }
+    };
+    for _ in 0..40 {
+        fill();
+        if put("filler", 60_000).await.is_err_and(|it| it.kind == Kind::DiskFull) {
+            world.mark("full-disks");
+            break;
+        }
+    }
+    let renew = async move |service: &Service, mut cx: Context| {
+        service.renew_key(&cx, "held".to_owned(), held, 1_000 * ttl).await?;
+        if let Some(lease) = alive {
+            service.renew_leases(&mut cx, vec![lease]).await?;
+        }
+        service.get(&cx, b"held", Consistency::Linearizable).await.map(drop)
+    };
+    for _ in 0..ttl + 2 {
+        fill();
+        // Leadership may be moving to a member that had space a moment ago.
+        let renew = async || filler.request().send(renew).await.map_err(|it| it.message);
+        eventually(world, ("expiry", 2 * SECOND), renew).await;
+        sleep(SECOND).await;
+    }
+    members(world).for_each(|machine| machine.disk().set_budget(None));
+    let log = &world.ledger.borrow().metadata;
+    let exists = |lease| log.latest().leases().contains(&lease);
+    ensure!(alive.is_none_or(exists), "a renewed lease ended on full disks");
+    let is_left = dead.is_some_and(exists) || log.value(b"dropped", log.end()).is_some();
+    ensure!(!is_left, "a key or a lease outlives its TTL on full disks");
     Ok(())
 }

@@ -1,0 +1,128 @@
+//! Checks that log time runs while the cluster can commit and stops otherwise, and that nothing expires late.
+
+use super::ensure;
+use super::quorum::{Truth, published, service_time, truth};
+use crate::world::machine::DRIFT_MAX;
+use crate::world::{SECOND, World};
+use holdfast_consensus::{LogId, Micros};
+use std::collections::VecDeque;
+
+/// While anything has a TTL, an idle leader writes an entry this often.
+const RECORD_EVERY: Micros = 5 * SECOND;
+
+/// An entry of the metadata that a leader has just appended, with the true times at that moment.
+#[derive(Copy, Clone, Default)]
+struct Stamp {
+    id: LogId,
+    at: Micros,
+    /// For how long log time must have run in total, and for how long it may have.
+    least: Micros,
+    most: Micros,
+}
+
+#[derive(Default)]
+pub(super) struct LogTime {
+    now: Stamp,
+    /// When the cluster may last have been able to commit.
+    able_at: Micros,
+    uncommitted: VecDeque<Stamp>,
+    /// The last entry that was checked, and the bounds that earlier entries put on log time at that moment.
+    checked: Option<(Stamp, Micros, Micros)>,
+}
+
+impl LogTime {
+    pub(super) fn audit(&mut self, world: &World) -> Result<(), String> {
+        let (truth, now, log) = (truth(world), world.now(), &world.ledger.borrow().metadata);
+        self.advance(world, &truth);
+        while let Some((new, step)) =
+            self.uncommitted.front().and_then(|it| Some((*it, log.step(it.id.index.0)?)))
+        {
+            self.uncommitted.pop_front();
+            if step.entry.id == new.id {
+                self.check(world, &truth, new, step.entry.time)?;
+            }
+        }
+        let since =
+            truth.groups[0].leader().and_then(|it| truth.groups[0].replicas[it].works_since);
+        if let (Some(since), Some(last), Some(expiry)) =
+            (since, log.step(log.end()), log.latest().next_expiry())
+        {
+            // A proposal that a fault has failed is repeated after a second.
+            let left = expiry.saturating_sub(last.entry.time).min(RECORD_EVERY);
+            let overdue = last.entry.time.saturating_sub(expiry);
+            let due = (last.at.max(since) + left).saturating_sub(overdue).max(since + SECOND);
+            ensure!(
+                now < due + SECOND / 2 + 2 * service_time(world),
+                "a TTL ends at log time {expiry}, but a working leader has owed an entry since {due}"
+            );
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, world: &World, truth: &Truth) {
+        let (now, group, members) =
+            (world.now(), &truth.groups[0], world.ledger.borrow().metadata.members());
+        let previous = std::mem::replace(&mut self.now.at, now);
+        let state = group.leader().and_then(|it| published(&world.machines[it], 0));
+        let status = state.as_ref().and_then(|it| it.replica.as_ref());
+        // Only an entry that waits reveals a stalled log.
+        let is_idle = status.is_some_and(|it| it.commit == it.last.index);
+        let syncs =
+            |it: usize| is_idle || world.machines[it].stalls.borrow().get("persist") < Some(&now);
+        let can_lead = |to: usize| {
+            group.has_quorum(&members, |it| truth.paths[it][to].heard_at == now && syncs(it))
+        };
+        // A sole voter counts the time for which it is suspended.
+        if members.voters.len() < 2
+            || group.reconfigured_at >= previous
+            || (0..world.machines.len()).any(can_lead)
+        {
+            self.able_at = now;
+        }
+        // A follower counts until its leader steps down.
+        let grace = SECOND.max(2 * world.setup.election() + SECOND / 4) + truth.slack;
+        let drift = (now - previous).div_ceil(SECOND / DRIFT_MAX);
+        if now <= self.able_at + grace {
+            self.now.most += now - previous + drift;
+        }
+        let Some((leader, status)) = group.leader().zip(status) else { return };
+        if truth.works(0, leader, previous) {
+            self.now.least += now - previous - drift;
+        }
+        let is_new = std::mem::replace(&mut self.now.id, status.last) < status.last;
+        if is_new
+            && status.last.term == status.hard.term
+            && truth.hosts[leader].absent_at + truth.slack < now
+        {
+            self.uncommitted.push_back(self.now);
+        }
+    }
+
+    fn check(
+        &mut self,
+        world: &World,
+        truth: &Truth,
+        new: Stamp,
+        time: Micros,
+    ) -> Result<(), String> {
+        let (old, least, most) = self.checked.unwrap_or((new, time, time));
+        // A new leader loses the replication delay of the last entry, and after a fault all the time since that entry.
+        let lost = match new.id.term.0 - old.id.term.0 {
+            0 if truth.groups[0].leader().is_some_and(|it| truth.works(0, it, old.at)) => 0,
+            terms if truth.is_faultless(old.at) => terms * service_time(world),
+            _ => Micros::MAX,
+        };
+        let (least, most) =
+            ((least + new.least - old.least).saturating_sub(lost), most + new.most - old.most);
+        ensure!(
+            least <= time + truth.slack && time <= most + truth.slack,
+            "{} has the log time {time}, instead of between {least} and {most}",
+            new.id
+        );
+        if new.most - old.most + truth.slack < new.at - old.at {
+            world.mark("outage");
+        }
+        self.checked = Some((new, least.max(time), most.min(time)));
+        Ok(())
+    }
+}
