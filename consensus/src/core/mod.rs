@@ -526,6 +526,13 @@ impl Core {
         self.shared.log.membership()
     }
 
+    /// True while a write to the log takes so long that a leader would step down.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_stalled(&self) -> bool {
+        self.shared.write_stalled()
+    }
+
     /// Returns the other members that the current configuration removed, while it is not known to
     /// be committed. They may still receive entries and be needed for a majority.
     #[must_use]

@@ -25,11 +25,12 @@ pub enum Admission {
 /// How this node treats a request that arrives now.
 pub fn admission(node: &Node) -> Admission {
     let (published, rival) = (node.published(), node.host.displacement());
-    let is_stale = node.age().is_some_and(|age| age > WRITE_AGE_MAX);
+    // A follower whose disk hangs still passes a barrier whenever the leader resends entries.
+    let is_stalled = published.write_stalled || node.age().is_some_and(|age| age > WRITE_AGE_MAX);
     let condition = match (Condition::of(&published), &rival) {
         (Condition::Stopping, _) if node.peers().removal().is_some() => Condition::Removed,
         (_, Some(why)) => Condition::Displaced(why),
-        (Condition::Leading | Condition::Following(_), _) if is_stale => Condition::Stalled,
+        (Condition::Leading | Condition::Following(_), _) if is_stalled => Condition::Stalled,
         (condition, None) => condition,
     };
     match condition {

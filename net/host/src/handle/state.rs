@@ -37,6 +37,9 @@ pub struct Published {
     /// When it became leader, if it is the leader.
     #[doc(hidden)]
     pub leads_since: Option<Micros>,
+    /// A write to its log is overdue.
+    #[doc(hidden)]
+    pub write_stalled: bool,
     /// Its configuration is committed and not joint.
     pub(crate) is_settled: bool,
 }
@@ -46,7 +49,14 @@ impl Published {
     #[doc(hidden)]
     #[must_use]
     pub const fn of(phase: Phase, replica: Option<ReplicaStatus>, caught_up: bool) -> Self {
-        Self { phase, replica, caught_up, leads_since: None, is_settled: false }
+        Self {
+            phase,
+            replica,
+            caught_up,
+            leads_since: None,
+            write_stalled: false,
+            is_settled: false,
+        }
     }
 
     /// True if the replica is stopping or has stopped.

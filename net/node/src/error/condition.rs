@@ -38,7 +38,7 @@ pub(crate) enum Condition<'a> {
     Full(&'a Published),
     /// It is catching up or repairing its files.
     Behind(&'a str),
-    /// It knows a leader but passes no barrier, for example because its disk hangs.
+    /// It knows a leader, but its disk hangs or it passes no barrier.
     Stalled,
     Leading,
     /// As a voter or a learner.
