@@ -20,7 +20,7 @@ mod time;
 pub use disk::{create_disk, open_disk, read_file};
 pub use executor::Executor;
 pub use simulation::{
-    Connection, Pending, Reader, Request, Simulation, Writer, simulate, simulation,
+    Connection, Pending, Reader, Request, Simulation, Wait, Writer, simulate, simulation,
 };
 pub use task::{Interrupted, Runtime, Task, blocking, catch_panic, join_all, spawn, yield_now};
 pub use thread::{Lane, has_threads, thread};

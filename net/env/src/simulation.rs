@@ -32,6 +32,26 @@ pub struct Request {
     pub credentials: Option<String>,
 }
 
+/// A point inside an operation at which what its task knows can become outdated.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wait {
+    /// A barrier or a confirmation has succeeded, and the task has not used it yet.
+    AfterBarrier,
+    /// The task has decided on a command, and has not proposed it yet.
+    BeforeProposal,
+    /// The replica has the proposal, and the task has not seen the outcome yet.
+    BeforeOutcome,
+}
+
+impl Wait {
+    /// Completes at once, unless a simulation delays the task here.
+    pub async fn pass(self) {
+        if let Some(delay) = simulation().and_then(|it| it.delay(self)) {
+            delay.await;
+        }
+    }
+}
+
 /// A simulated world. Each method acts for the simulated process whose task is running.
 pub trait Simulation: Sync {
     /// The monotonic clock of the machine. It is never zero.
@@ -48,6 +68,8 @@ pub trait Simulation: Sync {
     fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>);
     /// The delays before a blocking job of this kind runs, and before its result arrives.
     fn latency(&self, job: &'static str) -> (Duration, Duration);
+    /// What the running task must wait for at this point.
+    fn delay(&self, wait: Wait) -> Option<Pending<()>>;
     /// The disk of the machine, and the path of `dir` on it.
     fn disk(&self, dir: &Path) -> (MemDisk, String);
     /// The contents of a file that the operator provides.

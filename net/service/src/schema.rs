@@ -78,7 +78,10 @@ pub(crate) fn valid_json(what: &str, text: Bytes) -> Result<Bytes, Error> {
 /// Rejects an unusable schema before it is stored permanently.
 pub(crate) async fn require_usable(node: &Node, document: &[u8]) -> Result<(), Error> {
     let schema = valid_json("the schema", Bytes::copy_from_slice(document))?;
-    check(&node.schema_checks, schema, None).await?;
+    // Compilation takes a real thread or process, which a simulation does not have.
+    if holdfast_env::simulation().is_none() {
+        check(&node.schema_checks, schema, None).await?;
+    }
     Ok(())
 }
 

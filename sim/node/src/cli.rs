@@ -5,9 +5,10 @@
     reason = "the command line reads files and the clock"
 )]
 
+use crate::frequency::Frequency;
 use holdfast_sim::campaign::driver::{nondeterminism, parse_seeds, run_seeds};
 use holdfast_sim::tape::Tape;
-use holdfast_sim_node::{MARKS, Run, Source, log_prefix, run, shrink};
+use holdfast_sim_node::{Run, Source, log_prefix, run, shrink};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -25,7 +26,10 @@ pub(crate) struct Campaign {
     /// Continue after a violation.
     #[arg(long)]
     keep_going: bool,
-    /// Fail if no seed reaches one of the coverage marks. This needs about a thousand seeds.
+    /// Print the successful calls of each method, and the share of seeds that reach each method and mark.
+    #[arg(long)]
+    frequency: bool,
+    /// Fail if less than 5 % of the seeds reach some method or mark. This needs a few hundred seeds.
     #[arg(long)]
     require_marks: bool,
     /// Print one JSON object.
@@ -45,13 +49,10 @@ fn run_seed(seed: u64) -> (u64, Run) {
 impl Campaign {
     pub(crate) fn execute(self) -> Result<bool, String> {
         let (begun, mut failures) = (Instant::now(), BTreeMap::new());
-        let mut marks = BTreeMap::from_iter(MARKS.iter().map(|mark| (*mark, 0)));
-        let mut seeds_by_mark = marks.clone();
-        let (mut count, mut micros, mut hash) = (0, 0, 0_u64);
+        let (mut frequency, mut micros, mut hash) = (Frequency::new(), 0, 0_u64);
         let collect = |(seed, run): (u64, Run)| {
-            (count, micros, hash) = (count + 1, micros + run.micros, hash.wrapping_add(run.hash));
-            run.marks.iter().for_each(|(mark, count)| *marks.entry(mark).or_default() += count);
-            run.marks.keys().for_each(|mark| *seeds_by_mark.entry(*mark).or_default() += 1);
+            (micros, hash) = (micros + run.micros, hash.wrapping_add(run.hash));
+            frequency.add(&run);
             if let Some(violation) = run.violation {
                 eprintln!("seed {seed} failed: {violation}");
                 failures.insert(seed, violation);
@@ -59,16 +60,17 @@ impl Campaign {
             self.keep_going || failures.is_empty()
         };
         run_seeds(self.seeds, self.jobs.into(), run_seed, collect).map_err(|e| e.to_string())?;
-        let missed: Vec<_> =
-            marks.iter().filter(|(_, count)| **count == 0).map(|(mark, _)| *mark).collect();
+        let (count, rare) = (frequency.seeds, frequency.rare());
         if self.json {
             let failure = |(seed, it): (&u64, &holdfast_sim::check::Violation)| serde_json::json!({ "seed": seed, "property": it.property, "evidence": it.evidence });
-            let failures: Vec<_> = failures.iter().map(failure).collect();
-            println!(
-                "{}",
-                serde_json::json!({ "seeds": count, "failures": failures, "trace_hash": format!("{hash:016x}"), "marks": marks, "seeds_by_mark": seeds_by_mark })
-            );
+            let mut report = serde_json::json!(frequency);
+            report["failures"] = failures.iter().map(failure).collect();
+            report["trace_hash"] = format!("{hash:016x}").into();
+            println!("{report}");
         } else {
+            if self.frequency {
+                frequency.print();
+            }
             let (seconds, failed) = (begun.elapsed().as_secs_f64(), failures.len());
             println!(
                 "{count} seeds, {failed} failed, {} virtual seconds in {seconds:.1} s, trace_hash {hash:016x}",
@@ -76,11 +78,11 @@ impl Campaign {
             );
             if let Some(seed) = failures.keys().next() {
                 println!("see the nodes' logs with `holdfast-sim-node replay {seed}`");
-            } else if !missed.is_empty() {
-                println!("marks that no seed reached: {}", missed.join(", "));
+            } else if let Some(rare) = &rare {
+                println!("{rare}");
             }
         }
-        Ok(failures.is_empty() && (missed.is_empty() || !self.require_marks))
+        Ok(failures.is_empty() && (rare.is_none() || !self.require_marks))
     }
 }
 

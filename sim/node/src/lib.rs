@@ -9,7 +9,9 @@
 //! | `world` | the executor, machines, disks and the network |
 //! | `clients` | callers, watchers, brokers and the operator; each checks the responses that it receives |
 //! | `check` | the committed logs with their model, the specification of rights, and the final checks |
-//! | `nemesis` | faults |
+//! | `embedded` | a second cluster, whose members embed the crate `holdfast` |
+//! | `focus` | the features on which a seed spends its calls |
+//! | `nemesis`, `waits` | faults at random times, on events, and inside operations |
 //! | `storage` | disk errors, corruption and its remedies |
 //! | `drills` | situations that a seed plays out after the faults, with exact expectations |
 //!
@@ -19,6 +21,8 @@
 mod check;
 mod clients;
 mod drills;
+mod embedded;
+mod focus;
 mod marks;
 mod nemesis;
 mod run;
@@ -26,6 +30,7 @@ mod setup;
 mod shrink;
 mod slots;
 mod storage;
+mod waits;
 mod world;
 
 pub use clients::generated_methods;

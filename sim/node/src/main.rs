@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod cli;
+mod frequency;
 
 use clap::Parser;
 use std::process::ExitCode;

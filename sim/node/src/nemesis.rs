@@ -63,12 +63,10 @@ const DURATIONS: (u64, u64) = (40, 20_000);
 pub(crate) struct Triggers(Vec<(&'static str, oneshot::Sender<usize>)>);
 
 pub(crate) async fn run(world: Rc<World>) {
-    let mut slots =
-        Slots::new(&world, (Stream::Nemesis, Actor::World), (600 * MILLISECOND, 1000), FAULTS);
+    let actor = if world.setup.is_embedded { crate::embedded::ACTOR } else { Actor::World };
+    let mut slots = Slots::new(&world, (Stream::Nemesis, actor), (600 * MILLISECOND, 1000), FAULTS);
     while let Some(slot) = slots.next().await {
-        if world.now() >= world.setup.calm_until {
-            world.spawn(fault(Rc::clone(&world), slot));
-        }
+        world.spawn(fault(Rc::clone(&world), slot));
     }
 }
 
@@ -118,6 +116,7 @@ async fn victim<'a>(world: &'a World, slot: &Slot) -> Option<&'a Machine> {
     let enabled: Vec<_> = world.machines.iter().filter(|it| it.is_enabled.get()).collect();
     match pick(AIMS, slot.caller) {
         "any" => Some(pick(&enabled, slot.machine)),
+        "leader" if world.setup.is_embedded => world.machines.get(world.embedded.leader.get()?),
         "leader" => Some(
             enabled.iter().find(|it| it.leads()).copied().unwrap_or(pick(&enabled, slot.machine)),
         ),

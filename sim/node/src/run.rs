@@ -1,9 +1,10 @@
 //! One run: faults and workload, the final checks, and drills.
 
-use crate::check::{copies, finish};
+use crate::check::{copies, finish, membership};
 use crate::clients::{self, operator};
+use crate::setup::Setup;
 use crate::world::{SECOND, World, sleep, try_world};
-use crate::{drills, nemesis};
+use crate::{drills, embedded, nemesis};
 use holdfast_consensus::Micros;
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::Choices;
@@ -34,6 +35,8 @@ pub struct Run {
     pub polls: u64,
     /// How often each coverage mark was reached.
     pub marks: BTreeMap<&'static str, u64>,
+    /// The successful calls, by method and kind of caller.
+    pub calls: BTreeMap<(&'static str, &'static str), u64>,
     /// Its decisions.
     pub tape: Tape,
 }
@@ -41,12 +44,16 @@ pub struct Run {
 /// Simulates one cluster on this thread.
 #[must_use]
 pub fn run(source: &Source) -> Run {
-    let mut choices = match source {
-        Source::Seed(seed) => Choices::new(*seed),
-        Source::Tape(tape) => Choices::replay(tape.index()),
+    let (mut choices, seed) = match source {
+        Source::Seed(seed) => (Choices::new(*seed), *seed),
+        Source::Tape(tape) => (Choices::replay(tape.index()), 0),
     };
     choices.record();
-    let world = World::run(choices, script);
+    let setup = Setup::draw(&mut choices, seed);
+    let world = match embedded::setup(&mut choices, &setup) {
+        Some(first) => then(World::run(choices, first, embedded::script), setup),
+        None => World::run(choices, setup, script),
+    };
     let decisions = world.choices.borrow_mut().take_tape();
     Run {
         violation: world.violation.take(),
@@ -54,26 +61,45 @@ pub fn run(source: &Source) -> Run {
         micros: world.now(),
         polls: world.executor.polls(),
         marks: world.marks.take(),
+        calls: world.calls.take(),
         tape: Tape { decisions, ..Tape::calm(Profile::Default) },
     }
+}
+
+/// Runs the ordinary cluster after the embedded one, unless that has failed.
+fn then(first: Rc<World>, setup: Setup) -> Rc<World> {
+    if first.violation.borrow().is_some() {
+        return first;
+    }
+    let world = World::run(first.choices.replace(Choices::new(0)), setup, script);
+    world.executor.trace(first.executor.hash());
+    let marks = first.marks.take().into_iter().filter(|it| it.0.starts_with("embedded-"));
+    world.marks.borrow_mut().extend(marks);
+    world
 }
 
 async fn script(world: Rc<World>) {
     let world = &world;
     let shared = || Rc::clone(world);
+    if world.setup.is_prepared {
+        clients::prepare::run(world).await;
+    }
     world.spawn(nemesis::run(shared()));
     world.spawn(copies::audit(shared()));
-    let workload = async { tokio::join!(clients::run(shared()), operator::run(shared(), 10)) };
+    (0..world.machines.len()).for_each(|it| world.spawn(membership::audit_votes(shared(), it)));
+    let workload = async {
+        tokio::join!(clients::run(shared()), operator::run(shared(), 10), drills::under_load(world))
+    };
     let doom = async {
         world.spawn(drills::before_disaster(shared()));
-        sleep(world.setup.duration - SECOND / 10).await;
+        sleep(world.setup.duration.saturating_sub(world.now() + SECOND / 10)).await;
         // Without a committed entry there is nothing to lose.
         world.ledger.borrow().metadata.end() > 0
     };
     tokio::select! {
         biased;
         true = doom, if world.setup.is_doomed => {}
-        _ = async { tokio::join!(workload, sleep(world.setup.duration)) } => {}
+        _ = async { tokio::join!(workload, sleep(world.setup.duration.saturating_sub(world.now()))) } => {}
     }
     if world.is_turbulent() {
         return drills::disaster(world, world.backup.take()).await;

@@ -1,17 +1,30 @@
 //! The parameters of a run, which vary by seed.
 
+use crate::drills::share;
+use crate::focus::{self, Feature};
 use crate::world::{MILLISECOND, SECOND};
 use holdfast_consensus::Micros;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_host::config::Timing;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
+/// A multiple of every period up to 16, and of the number of pairs of features.
+const TURNS: u64 = 720_720;
 const LAGS: &[(&str, u64)] =
     &[("none", 10), ("apply", 4), ("apply-streams", 2), ("persist", 2), ("blocking", 1)];
 
+#[derive(Clone)]
 pub(crate) struct Setup {
+    /// The machines run embedded hosts in place of nodes.
+    pub(crate) is_embedded: bool,
     /// Determines latencies, the order of tasks and the nodes' random numbers.
     pub(crate) seed: u64,
+    /// Consecutive seeds have consecutive turns, so that rare situations can rotate among them.
+    pub(crate) turn: u64,
+    /// The features that get most of the calls.
+    pub(crate) focus: Vec<Feature>,
+    /// These and the features that get a few.
+    pub(crate) used: Vec<Feature>,
     /// The initial members.
     pub(crate) nodes: usize,
     /// Includes spare machines.
@@ -20,8 +33,8 @@ pub(crate) struct Setup {
     pub(crate) duration: Micros,
     /// Spreads the same number of calls and faults over a longer time, so that they meet the longer timers.
     pub(crate) stretch: u64,
-    /// The faults start at this time, so that many runs have users, topics and streams by then.
-    pub(crate) calm_until: Micros,
+    /// The workload and the faults wait until the users and the data are in place. Otherwise they meet the bootstrap.
+    pub(crate) is_prepared: bool,
     pub(crate) network_latency: Micros,
     pub(crate) disk_latency: Micros,
     pub(crate) snapshot_entries: u64,
@@ -43,8 +56,8 @@ pub(crate) struct Setup {
     pub(crate) segment_bytes: u64,
     /// Requests may be as large as the limits.
     pub(crate) is_large: bool,
-    /// The share of the clients that are active, in thousandths. With few clients there are also few kinds of fault.
-    pub(crate) actors: u64,
+    /// Tasks are delayed inside their operations.
+    pub(crate) has_waits: bool,
     pub(crate) timing: Timing,
     pub(crate) write_timeout_ms: u64,
     pub(crate) scrub_mib_per_s: u64,
@@ -52,7 +65,7 @@ pub(crate) struct Setup {
     pub(crate) snapshot_policy: SnapshotPolicy,
     /// The whole cluster is lost just before the workload ends, while the faults last.
     pub(crate) is_doomed: bool,
-    /// Replicas are corrupted, during the workload and in place of the drills.
+    /// Replicas are corrupted, during the workload and after it.
     pub(crate) has_corruption: bool,
     /// A sixteenth of the memory budget. It limits the overlay of a small store, and sets its threshold for compaction.
     pub(crate) cache_kib: u64,
@@ -61,39 +74,42 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    pub(crate) fn draw(choices: &mut Choices) -> Self {
+    pub(crate) fn draw(choices: &mut Choices, seed: u64) -> Self {
         choices.enter_at(Stream::Setup, Actor::World, 0);
-        let setup = Self::draw_cluster(choices).draw_disk(choices);
+        let turn = choices.asked("turn", if choices.is_tape() { TURNS } else { seed % TURNS });
+        let setup = Self::draw_cluster(choices, turn).draw_disk(choices);
         choices.leave();
         setup
     }
 
-    fn draw_cluster(choices: &mut Choices) -> Self {
-        let nodes = choices.choose("nodes", (1, 5), &[3, 3, 3, 3, 3, 3, 1, 2, 4, 5]);
+    fn draw_cluster(choices: &mut Choices, turn: u64) -> Self {
+        let focus = focus::draw(choices, turn);
+        let needs_three = share(turn, &["corruption", "distance", "wiped-founder"]) > 0;
+        let sizes = &[3, 3, 3, 3, 3, 3, 4, 5, 1, 2][..if needs_three { 8 } else { 10 }];
+        let nodes = choices.choose("nodes", (1, 5), sizes);
         let nodes = usize::try_from(nodes).expect("it is at most five");
-        let actors = choices.choose("actors", (0, 1000), &[1000, 400, 400, 150, 150]);
-        let seconds: &[_] = if actors < 400 { &[6, 3, 9, 14, 20] } else { &[6, 4, 6, 9] };
-        let stretch =
-            choices.choose("stretch", (1, 10), if actors < 400 { &[1] } else { &[1, 1, 1, 1, 3] });
+        let stretch = choices.choose("stretch", (1, 10), &[1, 1, 1, 1, 1, 1, 3]);
+        let mut used = focus::used(choices, &focus);
+        used.retain(|it| *it != Feature::History || focus.contains(it) || share(turn, &["quota"]) == 0);
+        used.extend((share(turn, &["quota-with-history"]) > 0).then_some(Feature::History));
         let snapshot_entries =
             choices.choose("snapshot-entries", (5, 8192), &[8192, 8192, 12, 30, 100]);
         let kept_entries = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
         let mut snapshot_policy = SnapshotPolicy::for_counts(snapshot_entries, kept_entries);
         snapshot_policy.min_log_bytes =
             choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
-        let segment_kib = choices.choose("segment-kib", (64, 1024), &[64, 64, 256, 1024, 1024]);
-        // The drill of full disks uses large segments, which must fill up before the overlay does.
-        let caches: &[_] =
-            if segment_kib < 1024 { &[65_536, 256, 256, 512, 2048] } else { &[65_536] };
-        let is_spread = nodes >= 3 && choices.chance("spread", 120);
+        let segment_kib = choices.choose("segment-kib", (64, 1024), &[64, 64, 64, 256]);
+        let is_spread = nodes >= 3 && choices.chance("spread", share(turn, &["distance"]));
         let distances: &[_] = if is_spread { &[40_000, 110_000, 110_000] } else { &[0] };
         Self {
             seed: choices.bits("seed"),
+            turn,
+            is_embedded: false,
             nodes,
             machines: nodes.max(3) + 1,
             stretch,
-            duration: stretch * SECOND * choices.choose("seconds", (1, 600), seconds),
-            calm_until: SECOND * choices.choose("calm-seconds", (0, 5), &[0, 2, 2]),
+            duration: stretch * SECOND * choices.choose("seconds", (1, 600), &[6, 5, 6, 9]),
+            is_prepared: choices.chance("prepared", 800),
             network_latency: choices.choose(
                 "network-micros",
                 (2, 50_000),
@@ -108,19 +124,19 @@ impl Setup {
             kept_entries,
             has_peer_token: choices.chance("peer-token", 300),
             upgrade_at: SECOND
-                * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 2, 4]),
+                * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 1, 3]),
             lag: (
                 choices.pick("lag-node", nodes),
                 LAGS[choices.among("lag", LAGS)].0,
                 choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
             ),
-            has_leases: choices.chance("leases", 300),
-            has_users: !choices.chance("no-users", 700 - actors / 2),
-            has_history: choices.chance("history", 350),
+            has_leases: used.contains(&Feature::Brokers),
+            has_users: used.contains(&Feature::Access),
+            has_history: used.contains(&Feature::History),
             distance: choices.choose("distance-micros", (0, SECOND), distances),
             segment_bytes: segment_kib << 10,
             is_large: choices.chance("large", 150),
-            actors,
+            has_waits: choices.chance("waits", 650),
             timing: timing(choices),
             write_timeout_ms: choices.choose(
                 "write-timeout-ms",
@@ -130,25 +146,42 @@ impl Setup {
             scrub_mib_per_s: choices.choose("scrub-mib", (0, 1024), &[4, 0, 1, 64]),
             ready_lag: ready_lag(choices),
             snapshot_policy,
-            is_doomed: choices.chance("doomed", 200),
-            has_corruption: choices.chance("corruption", 250) && nodes >= 3,
-            cache_kib: choices.choose("cache-kib", (256, 65_536), caches),
+            is_doomed: choices.chance("doomed", share(turn, &["import", "recover"])),
+            has_corruption: choices.chance("corruption", share(turn, &["corruption"]))
+                && nodes >= 3,
+            cache_kib: choices.choose(
+                "cache-kib",
+                (256, 65_536),
+                &[65_536, 65_536, 256, 512, 2048],
+            ),
             disk_budget: None,
+            focus,
+            used,
         }
     }
 
-    /// Scales the segments and the caches down with the disk. No budget covers the corrupt files that a node keeps.
-    fn draw_disk(self, choices: &mut Choices) -> Self {
-        let fits = self.segment_bytes < 1 << 20 && !self.is_large && !self.has_corruption;
-        if !fits || !choices.chance("small-disk", 650) {
-            return self;
+    /// Adapts the hardware to the storage scenario of this turn.
+    fn draw_disk(mut self, choices: &mut Choices) -> Self {
+        if choices.chance("small-disk", share(self.turn, &["quota", "quota-with-history", "flips"]))
+        {
+            (self.disk_budget, self.segment_bytes) = (Some(5 << 20), 64 << 10);
+            (self.cache_kib, self.is_large) = (256, false);
         }
-        Self {
-            disk_budget: Some(5 << 20),
-            segment_bytes: 64 << 10,
-            cache_kib: self.cache_kib.min(512),
-            ..self
+        // A segment must have a reserve for many renewals, and fill up within a TTL and before the overlay does.
+        if choices.chance("fast-disk", share(self.turn, &["full-disks"])) {
+            (self.segment_bytes, self.cache_kib) = (1 << 20, 65_536);
+            self.disk_latency = self.disk_latency.min(2_000);
+            self.network_latency = self.network_latency.min(1_000);
         }
+        self
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.focus.contains(&feature)
+    }
+
+    pub(crate) fn uses(&self, feature: Feature) -> bool {
+        self.used.contains(&feature)
     }
 
     /// The longest time for which a follower waits for its leader.

@@ -4,13 +4,17 @@
 //! others where they were.
 
 use crate::check::ledger::Log;
-use crate::world::{MILLISECOND, World, sleep};
+use crate::world::{MILLISECOND, World, sleep, world};
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 use holdfast_sim::generator::{Draw, Workload};
 use holdfast_sim::hash::of_bytes;
 use std::rc::Rc;
+
+/// The fixed intervals of the product: retries, the period of duties, the shortest lease, the oldest state that
+/// authorizes a write, and the confirmation of an idle stream.
+const INTERVALS_MS: [u64; 6] = [500, 1_000, 1_000, 2_000, 3_000, 5_000];
 
 /// What happens in one slot. Each kind interprets the numbers in its own way.
 #[derive(Copy, Clone, Debug)]
@@ -25,9 +29,33 @@ pub(crate) struct Slot {
     pub(crate) aim: Option<usize>,
     /// The arguments may be as large as the limits.
     pub(crate) is_large: bool,
+    /// The call is meant to succeed: the owner sends it to the leader, and nothing delays it.
+    pub(crate) is_plain: bool,
+    /// Its durations lie around the product's own intervals.
+    pub(crate) is_timed: bool,
 }
 
 impl Slot {
+    /// A plain call whose decisions follow from the seed and the time.
+    pub(crate) fn plain(world: &World, kind: &'static str) -> Self {
+        let mut rng = SplitMix64::new(world.setup.seed ^ world.now());
+        let [machine, caller, target, variant] =
+            [60, 60, 60, 840].map(|end| usize::try_from(rng.between(0, end)).expect("it is small"));
+        let (number, aim, is_large, is_timed) = Default::default();
+        Self {
+            number,
+            kind,
+            machine,
+            caller,
+            target,
+            variant,
+            aim,
+            is_large,
+            is_timed,
+            is_plain: true,
+        }
+    }
+
     pub(crate) const fn at(self, machine: usize) -> Self {
         Self { aim: Some(machine), ..self }
     }
@@ -53,7 +81,11 @@ impl Slot {
         names: &'static [&'static str],
         draw: impl FnOnce(&mut Draw<'_>) -> T,
     ) -> T {
-        let model = log.model(log.end().saturating_sub(self.pick("age", &[0, 0, 0, 0, 4, 30])));
+        let model = log.model(log.end().saturating_sub(if self.is_plain {
+            0
+        } else {
+            self.pick("age", &[0, 0, 0, 0, 4, 30])
+        }));
         let (choices, mut workload) =
             (&mut Choices::new(self.draw("arguments") as u64), Workload::default());
         choices.enter_at(Stream::Op, Actor::World, 1);
@@ -71,6 +103,19 @@ impl Slot {
     /// A duration within these milliseconds. Short ones are as likely as long ones, on a logarithmic scale.
     pub(crate) fn duration(&self, purpose: &str, (least, most): (u64, u64)) -> Micros {
         let mut rng = SplitMix64::new(self.draw(purpose) as u64);
+        let (timing, range) = (world().setup.timing, least..=most);
+        let own = [
+            timing.heartbeat_ms,
+            timing.election_min_ms,
+            timing.election_max_ms,
+            2 * timing.election_max_ms,
+        ];
+        let intervals =
+            Vec::from_iter(own.into_iter().chain(INTERVALS_MS).filter(|it| range.contains(it)));
+        if self.is_timed && !intervals.is_empty() {
+            let near = self.pick(purpose, &intervals) * rng.between(850, 1_300);
+            return near.clamp(least * MILLISECOND, most * MILLISECOND);
+        }
         let high = most >> rng.between(0, (most / least).ilog2().into());
         rng.between(if high < 4 * least { least } else { high / 2 }, high + 1) * MILLISECOND
     }
@@ -95,23 +140,24 @@ pub(crate) struct Slots {
 
 impl Slots {
     /// `kinds` have weights. Each run leaves out some of them and stresses others, so that rare mixes occur.
-    /// The actor is active in `share` thousandths of the runs. In a small run it has few kinds, and may act more often.
+    /// The actor is active in `share` thousandths of the runs.
     pub(crate) fn new(
         world: &Rc<World>,
         place: (Stream, Actor),
         (period, share): (Micros, u64),
         kinds: &[(&'static str, u64)],
     ) -> Self {
-        let (mut choices, is_small) = (world.choices.borrow_mut(), world.setup.actors < 400);
+        let mut choices = world.choices.borrow_mut();
         choices.enter_at(place.0, place.1, 0);
         let is_active = !choices.chance("off", 1000 - share);
-        let period = period * world.setup.stretch
-            / choices.choose("pace", (1, 8), if is_small { &[1, 1, 2, 3] } else { &[1] });
-        let only = (is_small && place.0 == Stream::Nemesis)
+        let period = period * world.setup.stretch / choices.choose("pace", (1, 8), &[1]);
+        let only = (place.0 == Stream::Nemesis && choices.chance("few", 300))
             .then(|| [(); 2].map(|()| kinds[choices.among("only", kinds)].0));
         let mut vary = |(kind, weight): &(&'static str, u64)| match only {
             Some(only) => (*kind, weight * u64::from(only.contains(kind))),
-            None if is_active => (*kind, weight * choices.choose(*kind, (0, 4), &[1, 1, 1, 0, 4])),
+            None if is_active => {
+                (*kind, weight * choices.choose(*kind, (0, 4), &[1, 1, 1, 1, 1, 0, 4]))
+            }
             None => (*kind, 0),
         };
         let mut kinds: Vec<_> = kinds.iter().map(&mut vary).collect();
@@ -120,6 +166,12 @@ impl Slots {
         choices.leave();
         kinds.insert(0, ("none", idle + 1));
         Self { world: Rc::clone(world), place, period, kinds, next: 1 }
+    }
+
+    /// Leaves this many slots empty for each one that is filled.
+    pub(crate) fn with_idle(mut self, count: u64) -> Self {
+        self.kinds[0].1 = (count * self.kinds[1..].iter().map(|it| it.1).sum::<u64>()).max(1);
+        self
     }
 
     /// Waits for the next operation, and skips the slots that have passed. Returns `None` when the workload ends.
@@ -162,6 +214,8 @@ pub(crate) fn draw(
         variant: choices.pick("variant", 840),
         aim: None,
         is_large: world.setup.is_large,
+        is_plain: false,
+        is_timed: choices.chance("timed", 800),
     });
     choices.leave();
     slot

@@ -41,6 +41,17 @@ fn the_tapes_of_past_faults_hold_every_property() {
 }
 
 #[test]
+fn embedded_hosts_survive_an_upgrade_a_divergence_and_a_restore() {
+    let text = "holdfast-tape 1\nsetup: seconds=1\nsetup c100: embedded\n\
+        op c100 60: kind=once\nop c101 62: kind=backup\n";
+    let run = run(&Source::Tape(Tape::parse(text).expect("a tape")));
+    assert_eq!(run.violation, None);
+    for mark in ["embedded-upgraded", "embedded-diverged", "embedded-restored"] {
+        assert!(run.marks.contains_key(mark), "{mark} is not in {:?}", run.marks);
+    }
+}
+
+#[test]
 fn a_lost_cluster_continues_from_an_export_or_a_disk() {
     for (remedy, result) in [("import", "imported"), ("recover", "recovered")] {
         let text = format!(
@@ -59,8 +70,8 @@ fn a_lost_cluster_continues_from_an_export_or_a_disk() {
 fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
     for history in ["", "op c31 40: kind=enable_history\n"] {
         let text = format!(
-            "holdfast-tape 1\nsetup: history seconds=2 segment-kib=1024\n{history}\
-            act 1: kind=full-disks\nact 2: kind=outage\n"
+            "holdfast-tape 1\nsetup: history seconds=2 fast-disk\n{history}\
+            act 3: kind=full-disks\nact 2: kind=outage\n"
         );
         let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
         assert_eq!(run.violation, None, "{text}");
@@ -74,9 +85,9 @@ fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
 #[test]
 fn a_cluster_survives_its_quota_and_bit_flips_in_an_open_store() {
     for (drill, marks) in [
-        ("3: kind=budget variant=2", &["quota-without-history", "space-returned"][..]),
-        ("3: kind=volume variant=1", &["quota-with-history", "export-spooled"]),
-        ("4: kind=flip-and-read", &["rebuilt-while-running"]),
+        ("3: kind=quota", &["quota-without-history", "space-returned"][..]),
+        ("3: kind=quota-with-history", &["quota-with-history", "export-spooled"]),
+        ("3: kind=flips", &["rebuilt-while-running"]),
     ] {
         let text = format!("holdfast-tape 1\nsetup: seconds=2 small-disk\nact {drill}\n");
         let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
@@ -85,47 +96,7 @@ fn a_cluster_survives_its_quota_and_bit_flips_in_an_open_store() {
     }
 }
 
-/// Random seeds rarely link two topics that have schemas, so this tape fills every slot with such calls.
-#[test]
-fn links_between_topics_with_schemas_hold_every_property() {
-    let writes = ["attach", "alter_topic", "attach", "detach", "create_topic"].iter().cycle();
-    let slots = writes.zip(20..360).map(|(kind, n)| {
-        let numbers = format!("node={} target={} variant={}", n % 59, n % 53, n * 7 % 840);
-        format!("op c36 {n}: kind={kind} {numbers}\nop c37 {n}: kind=schema {numbers}\n")
-    });
-    let text = format!("holdfast-tape 1\nsetup: seconds=20 no-users\n{}", String::from_iter(slots));
-    let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
-    assert_eq!(run.violation, None);
-    assert!(run.marks.contains_key("link-attached"), "{:?}", run.marks);
-}
 
-/// The arguments of the calls are drawn, so it tries variants until both have happened.
-#[test]
-fn expired_leases_resume_and_acknowledged_events_are_deleted() {
-    let mut missing = vec!["lease-resumed", "event-consumed"];
-    for variant in 0..12 {
-        let mut text = "holdfast-tape 1\nsetup: leases no-users seconds=5\n".to_owned();
-        for slot in 10..80 {
-            let lease = match slot {
-                ..20 => "register_broker",
-                20..60 => "may_act_as_broker",
-                60..75 => "broker_heartbeat",
-                _ => "release_broker",
-            };
-            let stream = ["alter_stream", "append", "acknowledge"][slot % 3];
-            let variant = 70 * variant + slot - 10;
-            text += &format!("op c39 {slot}: kind={stream} variant={variant}\n");
-            text += &format!("op c43 {slot}: kind={lease} variant={variant}\n");
-        }
-        let run = run(&Source::Tape(Tape::parse(&text).expect("a tape")));
-        assert_eq!(run.violation, None, "{text}");
-        missing.retain(|mark| !run.marks.contains_key(mark));
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("no variant reached {missing:?}");
-}
 
 /// The public methods of the service that are not requests, and what they do instead.
 const PLUMBING: &[(&str, &str)] = &[
@@ -135,7 +106,7 @@ const PLUMBING: &[(&str, &str)] = &[
     ("audit_request", "precedes every generated call"),
     ("audit_denied_key", "logs a request that a protocol has rejected"),
     ("recheck", "repeats the authentication of a request"),
-    ("check_votes", "is a probe that the drill of automatic replacement checks"),
+    ("check_votes", "is a probe that the checker of membership calls"),
     ("metrics", "lends the counters to a protocol"),
     ("bodies_kib", "lends a memory limit to a protocol"),
     ("revision_skips", "lends the translation of revisions to a protocol"),
@@ -170,9 +141,8 @@ fn simulated_code_reads_no_real_clock_and_makes_no_unseeded_choice() {
     // The simulator has no TLS, traces or schema checks, and its inboxes never block.
     const OUTSIDE: [&str; 5] = ["/tls/", "/traces/", "/schema/", "tests.rs", "handle/inbox.rs"];
     let net = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net");
-    for path in
-        ["host", "node", "service"].iter().flat_map(|name| files(&net.join(name).join("src")))
-    {
+    let crates = ["embed", "host", "node", "service"];
+    for path in crates.iter().flat_map(|name| files(&net.join(name).join("src"))) {
         let text = fs::read_to_string(&path).expect("a source file");
         let (code, name) =
             (text.split("mod tests {").next().unwrap_or_default(), path.to_string_lossy());

@@ -13,7 +13,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Micros, Term};
-use holdfast_env as env;
+use holdfast_env::{self as env, Wait};
 use inbox::{Input, Sender};
 use milestones::StageTimes;
 use reply::{Outbox, Reply};
@@ -164,6 +164,9 @@ impl Handle {
         within: Duration,
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Result<Outcome, Refusal> {
+        if is_write(&call) {
+            Wait::BeforeProposal.pass().await;
+        }
         // A call above the whole budget would be `Busy` forever, and never reach the replica's own limit.
         let weight = u32::try_from(weight(&call)).ok().filter(|it| *it as usize <= self.call_bytes);
         let weight = weight.ok_or(Refusal::TooLarge)?;
@@ -178,7 +181,14 @@ impl Handle {
         let call = ClientCall { call, term, deadline, reply, called, is_batched: false, permit };
         self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
         self.inbox.send(Input::Call(Box::new(call))).map_err(|_| Refusal::Stopping)?;
+        if is_counted.is_some() {
+            Wait::BeforeOutcome.pass().await;
+        }
         Ok(match env::timeout(within.saturating_add(GRACE), outcome).await {
+            Ok(Ok(outcome @ (Outcome::Ready { .. } | Outcome::Confirmed { .. }))) => {
+                Wait::AfterBarrier.pass().await;
+                outcome
+            }
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Outcome::Unknown(Refusal::Stopping),
             Err(_) => {

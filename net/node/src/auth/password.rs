@@ -6,7 +6,7 @@
 //! a user out.
 
 use super::token::sign;
-use argon2::{Argon2, PasswordHasher, PasswordVerifier};
+use argon2::{Argon2, Params, PasswordHasher, PasswordVerifier};
 use holdfast_env as env;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -141,7 +141,12 @@ fn hash(password: &str) -> Result<String, PasswordError> {
     let failed = |e: &dyn std::fmt::Display| PasswordError::Failed(e.to_string());
     let mut salt = [0; 16];
     holdfast_host::clock::fill_random(&mut salt).map_err(|e| failed(&e))?;
-    let hash = Argon2::default().hash_password_with_salt(password.as_bytes(), &salt);
+    // A hash records its parameters, so verification follows this choice.
+    let params = match env::simulation() {
+        Some(_) => Params::new(Params::MIN_M_COST, 1, 1, None).map_err(|e| failed(&e))?,
+        None => Params::DEFAULT,
+    };
+    let hash = Argon2::from(params).hash_password_with_salt(password.as_bytes(), &salt);
     hash.map(|hash| hash.to_string()).map_err(|e| failed(&e))
 }
 
@@ -182,7 +187,10 @@ mod tests {
     async fn verified_password_is_cached() {
         let passwords = Passwords::new().expect("randomness");
         let hash = passwords.hash("correct horse").await.expect("hashed");
-        assert!(hash.starts_with("$argon2id$") && !hash.contains("correct"), "{hash}");
+        assert!(
+            hash.starts_with("$argon2id$v=19$m=19456,t=2,") && !hash.contains("correct"),
+            "{hash}"
+        );
         let stored = || Some(StoredPassword { id: "1".into(), hash: hash.clone() });
         assert!(passwords.verify(None, stored(), "correct horse").await.expect("checked"));
         // The second check uses the cache, so it succeeds without a hashing permit.

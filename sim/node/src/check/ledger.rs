@@ -176,7 +176,7 @@ fn reserved(change: &Change) -> Option<&str> {
 #[derive(Default)]
 pub(crate) struct Ledger {
     pub(crate) metadata: Log,
-    /// No run abandons its streams, so there is one such group.
+    /// The ledger is closed before the streams are abandoned, so it has one such group.
     pub(crate) streams: Log,
     /// A new history has begun, which the ledger does not follow.
     pub(crate) is_closed: bool,

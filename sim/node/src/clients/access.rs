@@ -2,7 +2,7 @@
 
 use super::calls::{Call, Family, execute};
 use super::conditions::{
-    At, Conditions, draw_text, is_name, is_text, judge, patched, rows_of, select, text,
+    At, Conditions, draw_text, is_name, is_text, judge, patched, select, text,
 };
 use super::request::{Request, body, json, number};
 use super::{streams, topics};
@@ -19,12 +19,28 @@ use holdfast_service::{Context, Need, Service};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
+methods! {
+    Whoami "whoami" 2,
+    Users "users" 2,
+    AddUser "add_user" 2,
+    RemoveUser "remove_user" 2,
+    MaySetPassword "may_set_password" 1,
+    SetPassword "set_password" 3,
+    SetRoles "set_roles" 5,
+    Roles "roles" 1,
+    SetRole "set_role" 7,
+    RemoveRole "remove_role" 2,
+    Tokens "tokens" 2,
+    AddToken "add_token" 5,
+    RemoveToken "remove_token" 3,
+    SetStrangers "set_strangers" 1,
+    LogIn "log_in" 4,
+}
+
 pub(super) const FAMILY: Family = Family {
     methods: Access::METHODS,
     period: 30 * MILLISECOND,
-    call: |world, slot| {
-        Box::pin(async move { tokio::join!(call(&world, slot), enroll(&world, slot)).0 })
-    },
+    call: |world, slot| Box::pin(async move { call(&world, slot).await }),
 };
 pub(super) const USERS: &[&str] = &["ann", "bob", "cat"];
 pub(super) const KEYS: &[&str] = &["a/1", "a/1", "a/2", "b/1", "c/1"];
@@ -39,7 +55,7 @@ const TOKEN: &str = "access/tokens/";
 /// Each method uses some of the arguments.
 #[derive(Clone, Debug)]
 struct Access {
-    method: &'static str,
+    method: Method,
     /// A user, a role or a token.
     name: String,
     roles: Vec<String>,
@@ -52,72 +68,73 @@ struct Access {
     password: Option<String>,
 }
 
-/// A hash takes tens of milliseconds, so most runs send only passwords that are rejected for their length.
-const fn hashes(world: &World) -> bool {
-    world.setup.seed % 4 == 1
-}
-
 async fn call(world: &Rc<World>, slot: Slot) {
     let draw = if slot.one_in("favoured", 3) { super::arguments::request } else { Request::draw };
     let (mut request, user) = (draw(world, &slot, Need::Current), slot.pick("as", USERS));
     let record = At::start(&request, &world.ledger.borrow().metadata).record(USER, user).clone();
-    if slot.kind == "log_in" {
+    if Method::of(&slot) == Method::LogIn {
         // Its credentials are its arguments.
         request.caller = Caller::Owner;
-    } else if slot.one_in("by password", 2) && has_password(world, &record, PASSWORDS[0]) {
+    } else if !slot.is_plain
+        && slot.one_in("by password", 3)
+        && has_password(world, &record, PASSWORDS[0])
+    {
         request.caller = Caller::Password(user.to_owned(), PASSWORDS[0].to_owned());
     }
     Access::draw(&request, &slot).run(request).await;
 }
 
-/// Creates what is missing for callers with some of the rights.
-async fn enroll(world: &Rc<World>, slot: Slot) {
-    let acts = || world.setup.has_users && world.is_turbulent() && slot.aim.is_none();
-    while let Some(leader) = world.machines.iter().find(|it| acts() && it.leads()) {
-        let request = Request::by_owner(world, leader.number, Need::Current);
-        let Some(call) = prerequisite(&request, &slot) else { return };
-        if !call.clone().run(request).await || call.method == "add_token" {
-            return;
-        }
-    }
+/// The newest tokens that were valid a moment ago, and any other one.
+pub(super) fn callers(world: &World, slot: &Slot) -> Vec<Caller> {
+    let (tokens, log) = (world.tokens.borrow(), &world.ledger.borrow().metadata);
+    let at = world.now().saturating_sub(300 * MILLISECOND);
+    let is_valid = |caller: &Caller| {
+        let claim = Claim { caller: caller.clone(), right: Right::AnyUser, at };
+        claim.since(world, log, log.end_at(at)).is_ok()
+    };
+    let mut all = tokens.iter().rev().take(10).cloned().map(Caller::Token);
+    let valid = Vec::from_iter(all.clone().filter(is_valid).take(5));
+    valid.into_iter().cycle().take(5).chain(all.nth(slot.draw("any token") % 10)).collect()
 }
 
+/// Creates one thing that is missing for callers with some of the rights. Returns false if nothing is.
+pub(super) async fn enroll(world: &Rc<World>, slot: Slot) -> bool {
+    let request = Request::draw(world, &slot, Need::Current);
+    let Some(call) = prerequisite(&request, &slot) else { return false };
+    call.run(request).await;
+    true
+}
+
+/// Each of two users has a role of its own and a token. The third one is the first administrator.
 fn prerequisite(request: &Request, slot: &Slot) -> Option<Access> {
     let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
-    let (at, user, role) =
-        (At::start(request, log), slot.pick("as", USERS), slot.pick("in", &ROLES[..2]));
-    let is_limited = |token: &&String| {
-        let claim =
-            Claim { caller: Caller::Token((*token).clone()), ..request.claim(Right::AnyUser) };
-        let who = claim.identity(world, log, at.index);
-        who.is_some_and(|who| who["administrator"] == false && who["grants"] != json!([]))
+    let (at, number) = (At::start(request, log), slot.caller);
+    let (user, role, administrator) = (USERS[number], ROLES[number], number == 2);
+    let (record, tokens) = (at.record(USER, user), world.tokens.borrow());
+    let is_own = |token: &String| {
+        let token = at.record("access/", &token_record(token));
+        token["user_id"] == record["id"] && token["expires_ms"].is_null()
     };
-    if world.tokens.borrow().iter().rev().take(4).filter(is_limited).count() >= 2 {
-        return None;
-    }
-    let (record, administrator) = (at.record(USER, user), !has_administrator(log, at.index));
     let grants = Vec::from_iter(texts(&at.record(ROLE, role)["grants"]));
+    let is_limited = !grants.is_empty() && !grants.contains(&"admin:cluster");
     let (method, name) = match () {
-        () if grants.is_empty() || grants.contains(&"admin:cluster") => ("set_role", role),
-        () if record.is_null() => ("add_user", user),
-        () if administrator
-            || record["roles"][0].is_null()
-            || !administrators(at)[user].is_null() =>
+        () if !administrator && !is_limited => (Method::SetRole, role),
+        () if record.is_null() => (Method::AddUser, user),
+        () if administrators(at)[user].is_null() == administrator
+            || !administrator && record["roles"][0].is_null() =>
         {
-            ("set_roles", user)
+            (Method::SetRoles, user)
         }
-        () => ("add_token", user),
+        () if !tokens.iter().rev().take(10).any(is_own) => (Method::AddToken, user),
+        () => return None,
     };
     Some(Access {
         name: name.to_owned(),
-        roles: vec![role.to_owned()],
+        roles: Vec::from_iter((!administrator).then(|| role.to_owned())),
         administrator,
         flag: None,
         lasts_s: None,
-        ..Access::draw(
-            request,
-            &Slot { kind: method, variant: world.executor.new_id().try_into().ok()?, ..*slot },
-        )
+        ..Access::draw(request, &Slot { kind: method.name(), ..*slot })
     })
 }
 
@@ -166,30 +183,14 @@ fn is_new(at: At<'_>, record: &Value) -> bool {
 }
 
 impl Call for Access {
-    const METHODS: &[(&str, u64)] = &[
-        ("whoami", 2),
-        ("users", 2),
-        ("add_user", 2),
-        ("remove_user", 2),
-        ("may_set_password", 1),
-        ("set_password", 2),
-        ("set_roles", 5),
-        ("roles", 1),
-        ("set_role", 7),
-        ("remove_role", 2),
-        ("tokens", 2),
-        ("add_token", 5),
-        ("remove_token", 3),
-        ("set_strangers", 1),
-        ("log_in", 2),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
-        let (world, method) = (&request.world, slot.kind);
+        let (world, method) = (&request.world, Method::of(slot));
         let flag = slot.pick("flag", &[None, None, Some(false), Some(true)]);
         let name = match (method, &request.caller) {
-            ("set_role" | "remove_role", _) => draw_text(slot, "role", ROLES, 64),
-            ("remove_token", _) => {
+            (Method::SetRole | Method::RemoveRole, _) => draw_text(slot, "role", ROLES, 64),
+            (Method::RemoveToken, _) => {
                 let token = world.tokens.borrow().iter().rev().nth(slot.draw("token") % 5).cloned();
                 let token = token.unwrap_or_default();
                 let record = token_record(&token);
@@ -198,23 +199,20 @@ impl Call for Access {
                 slot.pick("form", &[&token, &token, &hash[..16], &hash[..16], &hash[..15], hash])
                     .to_owned()
             }
-            ("add_token", Caller::Password(name, _)) if flag == Some(true) => name.clone(),
-            ("add_token", Caller::Certificate(name, _)) if flag == Some(true) => (*name).into(),
-            ("add_token", Caller::Token(token)) if flag == Some(true) => {
+            (Method::AddToken, Caller::Password(name, _)) if flag == Some(true) => name.clone(),
+            (Method::AddToken, Caller::Certificate(name, _)) if flag == Some(true) => {
+                (*name).into()
+            }
+            (Method::AddToken, Caller::Token(token)) if flag == Some(true) => {
                 let log = &world.ledger.borrow().metadata;
                 text(&At::start(request, log).record("access/", &token_record(token))["user"])
                     .into()
             }
-            ("add_token", _) if flag == Some(true) => String::new(),
+            (Method::AddToken, _) if flag == Some(true) => String::new(),
             _ => draw_text(slot, "user", USERS, 64),
         };
-        let password = match method {
-            _ if hashes(world) => draw_text(slot, "password", PASSWORDS, 1024),
-            "log_in" => "x".repeat(1025),
-            _ => slot.pick("password", &["\u{e9}".repeat(7), "\u{e9}".repeat(513)]),
-        };
-        let omits = method == "add_user"
-            && !slot.one_in("has password", if hashes(world) { 2 } else { 12 });
+        let password = draw_text(slot, "password", PASSWORDS, 1024);
+        let omits = method == Method::AddUser && slot.one_in("no password", 4);
         let roles = ["first role", "second role"].map(|it| draw_text(slot, it, ROLES, 64));
         Self {
             method,
@@ -229,11 +227,15 @@ impl Call for Access {
         }
     }
 
+    fn success(&self, response: &Value) -> Option<&'static str> {
+        (response != "denied").then_some(self.method.name())
+    }
+
     fn need(&self) -> Need {
         match self.method {
-            "whoami" | "users" | "roles" | "tokens" => Need::Read,
+            Method::Whoami | Method::Users | Method::Roles | Method::Tokens => Need::Read,
             // It runs its own barrier.
-            "log_in" => Need::LastKnown,
+            Method::LogIn => Need::LastKnown,
             _ => Need::Current,
         }
     }
@@ -241,9 +243,11 @@ impl Call for Access {
     fn right(&self, request: &Request) -> Right {
         let is_own = matches!(&request.caller, Caller::Password(name, _) if *name == self.name);
         match self.method {
-            "whoami" | "log_in" => Right::All(Vec::new()),
-            "tokens" | "remove_token" => Right::AnyUser,
-            "may_set_password" | "set_password" | "add_token" if is_own => Right::AnyUser,
+            Method::Whoami | Method::LogIn => Right::All(Vec::new()),
+            Method::Tokens | Method::RemoveToken => Right::AnyUser,
+            Method::MaySetPassword | Method::SetPassword | Method::AddToken if is_own => {
+                Right::AnyUser
+            }
             _ => Right::Users,
         }
     }
@@ -253,29 +257,29 @@ impl Call for Access {
         let Self { name, roles, administrator, password, lasts_s, note, .. } = self;
         let secret = password.clone().unwrap_or_default();
         Ok(match self.method {
-            "whoami" => select(&json(&service.whoami(cx)?), "user administrator grants"),
-            "users" => json(&service.users(cx).await?),
-            "roles" => json(&service.roles(cx).await?),
-            "tokens" => json(&service.tokens(cx).await?),
-            "add_user" => {
+            Method::Whoami => select(&json(&service.whoami(cx)?), "user administrator grants"),
+            Method::Users => json(&service.users(cx).await?),
+            Method::Roles => json(&service.roles(cx).await?),
+            Method::Tokens => json(&service.tokens(cx).await?),
+            Method::AddUser => {
                 json(&service.add_user(cx, NewUser { name, password, roles, administrator }).await?)
             }
-            "remove_user" => json(&service.remove_user(cx, &name).await?),
-            "may_set_password" => json(&service.may_set_password(cx, &name)?),
-            "set_password" => json(&service.set_password(cx, &name, secret).await?),
-            "set_roles" => json(&service.set_roles(cx, &name, roles, administrator).await?),
-            "set_role" => {
+            Method::RemoveUser => json(&service.remove_user(cx, &name).await?),
+            Method::MaySetPassword => json(&service.may_set_password(cx, &name)?),
+            Method::SetPassword => json(&service.set_password(cx, &name, secret).await?),
+            Method::SetRoles => json(&service.set_roles(cx, &name, roles, administrator).await?),
+            Method::SetRole => {
                 // The response shows which of them the parser has accepted.
                 let grants = Vec::from_iter(self.grants.iter().flat_map(|it| it.parse()));
                 json(&service.set_role(cx, &name, &grants, self.flag).await?)
             }
-            "remove_role" => json(&service.remove_role(cx, &name).await?),
-            "add_token" => {
+            Method::RemoveRole => json(&service.remove_role(cx, &name).await?),
+            Method::AddToken => {
                 json(&service.add_token(cx, (!is_set).then_some(name), lasts_s, note).await?)
             }
-            "remove_token" => json(&service.remove_token(cx, &name).await?),
-            "set_strangers" => json(&service.set_strangers(cx, body(json!(strangers))).await?),
-            _ => {
+            Method::RemoveToken => json(&service.remove_token(cx, &name).await?),
+            Method::SetStrangers => json(&service.set_strangers(cx, body(json!(strangers))).await?),
+            Method::LogIn => {
                 match service.log_in(name, secret, Origin { address: None, is_local: is_set }).await
                 {
                     Err(error) if error.kind == Kind::Unauthenticated => json!("denied"),
@@ -288,8 +292,8 @@ impl Call for Access {
     fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         let first = if self.need() == Need::Read { request.applied } else { request.floor };
         judge(request, first, result, &|at| self.reasons(at), &|at, response| match self.method {
-            "may_set_password" => Vec::new(),
-            "log_in" => vec![("login", self.logs_in(at, response))],
+            Method::MaySetPassword => Vec::new(),
+            Method::LogIn => vec![("login", self.logs_in(at, response))],
             _ if self.need() == Need::Read => vec![("listing", self.lists(at, response))],
             _ => self.effects(at, response),
         })
@@ -297,22 +301,20 @@ impl Call for Access {
 }
 
 impl Access {
-    /// Returns true if the call has succeeded.
-    async fn run(self, request: Request) -> bool {
+    async fn run(self, request: Request) {
         let (world, method, need) = (Rc::clone(&request.world), self.method, self.need());
-        if method == "set_password" {
+        if method == Method::SetPassword {
             world.intents.borrow_mut().revocations.insert(format!("logins/{}", self.name));
-        } else if method == "set_strangers" && self.strangers() == "allowed" {
+        } else if method == Method::SetStrangers && self.strangers() == "allowed" {
             world.intents.borrow_mut().opens = true;
-        } else if self.administrator && matches!(method, "add_user" | "set_roles") {
+        } else if self.administrator && matches!(method, Method::AddUser | Method::SetRoles) {
             world.intents.borrow_mut().administrators.insert(self.name.clone());
         }
-        let Ok(response) = execute(request, self).await else { return false };
+        let Ok(response) = execute(request, self).await else { return };
         world.tokens.borrow_mut().extend(response["token"].as_str().map(str::to_owned));
         if need == Need::Current && !response.is_null() || response["token"].is_string() {
-            world.mark(if method == "log_in" { "logged-in" } else { "access-changed" });
+            world.mark(if method == Method::LogIn { "logged-in" } else { "access-changed" });
         }
-        true
     }
 
     fn strangers(&self) -> &'static str {
@@ -349,33 +351,32 @@ impl Access {
             let claim = request.claim(Right::User(token["user_id"].clone()));
             at.error.is_some() && !claim.is_certain(&request.world, log, request.floor)
         });
-        let table = [
-            ("add_user remove_user set_password set_roles", "invalid_argument", is_bad(name)),
-            ("set_role remove_role add_token", "invalid_argument", is_bad(name)),
-            ("add_user set_roles", "invalid_argument", self.roles.iter().any(|it| is_bad(it))),
-            ("add_user set_password", "invalid_argument", is_weak),
-            ("add_token", "invalid_argument", !is_text(&self.note, 200)),
-            ("add_user set_roles", "not_found", lacks(0)),
-            ("add_user set_roles", "not_found", lacks(1)),
-            ("remove_user set_password set_roles add_token", "not_found", !has_user),
-            ("log_in", "not_found", !has_user && index > request.floor),
-            ("remove_role", "not_found", !has_role),
-            ("remove_token", "not_found", is_hidden),
-            ("add_user", "user_exists", has_user),
-            ("add_user", "no_administrator", !self.administrator && !is_on),
-            ("add_user", "administrator_exists", self.administrator && has_lost),
-            ("set_strangers", "administrator_exists", is_on),
-            ("remove_user", "last_administrator", is_last),
-            ("set_roles", "last_administrator", is_last && !self.administrator),
-            ("set_role", "precondition_failed", self.flag == Some(!has_role)),
-            ("remove_role", "role_in_use", is_used),
-        ];
-        rows_of(self.method, &table)
+        conditions! { self.method;
+            AddUser | RemoveUser | SetPassword | SetRoles => "invalid_argument" if is_bad(name),
+            SetRole | RemoveRole | AddToken => "invalid_argument" if is_bad(name),
+            AddUser | SetRoles => "invalid_argument" if self.roles.iter().any(|it| is_bad(it)),
+            AddUser | SetPassword => "invalid_argument" if is_weak,
+            AddToken => "invalid_argument" if !is_text(&self.note, 200),
+            AddUser | SetRoles => "not_found" if lacks(0),
+            AddUser | SetRoles => "not_found" if lacks(1),
+            RemoveUser | SetPassword | SetRoles | AddToken => "not_found" if !has_user,
+            LogIn => "not_found" if !has_user && index > request.floor,
+            RemoveRole => "not_found" if !has_role,
+            RemoveToken => "not_found" if is_hidden,
+            AddUser => "user_exists" if has_user,
+            AddUser => "no_administrator" if !self.administrator && !is_on,
+            AddUser => "administrator_exists" if self.administrator && has_lost,
+            SetStrangers => "administrator_exists" if is_on,
+            RemoveUser => "last_administrator" if is_last,
+            SetRoles => "last_administrator" if is_last && !self.administrator,
+            SetRole => "precondition_failed" if self.flag == Some(!has_role),
+            RemoveRole => "role_in_use" if is_used,
+        }
     }
 
     fn lists(&self, at: At<'_>, response: &Value) -> bool {
         let At { request, log, index, .. } = at;
-        let records = log.records_in(&format!("access/{}/", self.method), index);
+        let records = log.records_in(&format!("access/{}/", self.method.name()), index);
         // The caller and the administrators are read before the records.
         let mut earlier = log.access_states(request.applied).take_while(|it| *it <= index);
         earlier.any(|earlier| {
@@ -383,8 +384,8 @@ impl Access {
             let who = who.unwrap_or_default();
             let sees_all = who["administrator"] == true;
             let row = |(name, it): &(&str, &Value)| match self.method {
-                "roles" => Some(json!({ "name": name, "grants": it["grants"] })),
-                "users" => Some(json!({
+                Method::Roles => Some(json!({ "name": name, "grants": it["grants"] })),
+                Method::Users => Some(json!({
                     "name": name, "roles": it["roles"], "created_ms": it["created_ms"],
                     "password": it["password"].is_string(),
                     "administrator": administrators(at.at(earlier))[name] == it["id"],
@@ -397,9 +398,9 @@ impl Access {
             };
             let right = if sees_all { Right::Users } else { self.right(request) };
             match self.method {
-                "whoami" => who == *response,
+                Method::Whoami => who == *response,
                 list => {
-                    response[list] == Value::from_iter(records.iter().filter_map(row))
+                    response[list.name()] == Value::from_iter(records.iter().filter_map(row))
                         && at.allows(right)
                 }
             }
@@ -439,7 +440,7 @@ impl Access {
         tokens.retain(|(_, token)| token["user_id"] == user["id"]);
         let rights = json!({ "name": name, "roles": roles, "administrator": administrator });
         let (expected, steps) = match self.method {
-            "add_user" => {
+            Method::AddUser => {
                 let is_added = is_written
                     && old.is_null()
                     && is_new(at, user)
@@ -448,18 +449,18 @@ impl Access {
                 let open = json!({ "open_members": administrator.then_some(json!([])) });
                 (patched(&rights, &open), vec![is_added, is_listed || !administrator])
             }
-            "set_roles" => {
+            Method::SetRoles => {
                 let is_set = is_written && *user == patched(old, &select(&rights, "roles"));
                 (rights, vec![is_set, is_listed == *administrator])
             }
-            "set_password" => {
+            Method::SetPassword => {
                 let is_set =
                     is_written && *user == patched(old, &select(user, "password")) && has_secret();
                 let revokes =
                     tokens.iter().all(|(hash, it)| it["note"] != LOGIN_NOTE || is_gone(hash));
                 (json!({ "name": name }), vec![is_set && revokes])
             }
-            "remove_user" => {
+            Method::RemoveUser => {
                 let revokes = !user.is_null() && tokens.iter().all(|(hash, _)| is_gone(hash));
                 // Concurrent calls may have revoked some of them.
                 let changes = (request.floor + 1..=log.end()).flat_map(|it| log.changes(it));
@@ -468,7 +469,7 @@ impl Access {
                 let steps = vec![user.is_null(), !is_listed, revokes];
                 (json!({ "name": name, "tokens_revoked": count }), steps)
             }
-            "set_role" => {
+            Method::SetRole => {
                 let grants = self.grants.iter().map(String::as_str);
                 let grants = Value::from_iter(grants.filter(|it| !INVALID_GRANTS.contains(it)));
                 let is_set = at.writes(ROLE, name)
@@ -476,8 +477,8 @@ impl Access {
                     && self.flag != Some(at.at(index - 1).record(ROLE, name).is_null());
                 (json!({ "name": name, "grants": grants }), vec![is_set])
             }
-            "remove_role" => (json!({ "name": name }), vec![at.record(ROLE, name).is_null()]),
-            "set_strangers" => {
+            Method::RemoveRole => (json!({ "name": name }), vec![at.record(ROLE, name).is_null()]),
+            Method::SetStrangers => {
                 let is_set = at.record("access/", "state")["strangers"] == self.strangers();
                 (json!({ "strangers": self.strangers() }), vec![is_set])
             }
@@ -489,7 +490,7 @@ impl Access {
 
     fn effects_on_token(&self, at: At<'_>, response: &Value) -> (Value, Vec<bool>) {
         let (name, secret) = (&self.name, text(&response["token"]));
-        if self.method == "remove_token" {
+        if self.method == Method::RemoveToken {
             let Some((hash, token)) = self.token(at) else {
                 return (Value::Null, vec![true, false]);
             };

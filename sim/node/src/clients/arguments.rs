@@ -35,10 +35,29 @@ static KEYS: LazyLock<Vec<Vec<&str>>> = LazyLock::new(|| {
     lists.into_iter().chain(ordinary.into_iter().chain([LONG.as_str()]).map(main)).collect()
 });
 
-/// Half of the calls prefer a key whose last change their node has not applied, or else one that only
+/// Neighbours in the order of keys. Each list repeats the one that a grant covers, and has the other one once.
+static EDGES: LazyLock<Vec<[&str; 6]>> = LazyLock::new(|| {
+    let keys = ["a", "a/1", "a/10", "a/2", "a0", "b/1", "b/10", "c/1", "d"];
+    let pairs = keys.windows(2).flat_map(|it| [(it[0], it[1]), (it[1], it[0])]);
+    pairs.map(|(covered, other)| [covered, covered, covered, covered, covered, other]).collect()
+});
+
+/// The keys on both sides of an edge of the caller's grants, if those have one.
+fn edge(request: &Request, slot: &Slot) -> Option<&'static [&'static str]> {
+    let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
+    let level = slot.pick("edge of", &[Level::Read, Level::Write, Level::Write]);
+    let has = |key| request.claim(Right::key(level, key)).holds_at(world, log, request.floor);
+    let mut edges = EDGES.iter().cycle().skip(slot.draw("edge") % EDGES.len()).take(EDGES.len());
+    edges.find(|it| has(it[0]) && !has(it[5])).map(|it| &it[..])
+}
+
+/// Half of a user's calls take their keys from an [`edge`]. Half of the others prefer a key whose last change their node has not applied, or else one that only
 /// etcd's API can have written.
 pub(super) fn generate<T>(request: &Request, slot: &Slot, draw: impl FnOnce(&mut Draw) -> T) -> T {
     let (setup, log) = (&request.world.setup, &request.world.ledger.borrow().metadata);
+    if let Some(names) = slot.one_in("on an edge", 2).then(|| edge(request, slot)).flatten() {
+        return slot.generate(log, names, draw);
+    }
     let has_long_keys = setup.has_history && setup.seed % 3 == 1;
     let names = &KEYS[slot.pick("keys", if has_long_keys { &[0, 1, 2, 2] } else { &[0, 0, 1] })];
     let missed = after(log, request.applied).flat_map(|it| &it.1.changes).map(Change::name);
@@ -69,12 +88,12 @@ pub(super) fn request(world: &Rc<World>, slot: &Slot, need: Need) -> Request {
     let callers = callers.chain([Caller::Certificate(user, true)]);
     let mut all = callers.map(|caller| Request { caller, ..request.clone() });
     let favoured = match slot.draw("favour") % 20 {
-        _ if !has_administrator(log, request.floor) => None,
+        _ if slot.is_plain || !has_administrator(log, request.floor) => None,
         0 => Some(Request {
             caller: Caller::Certificate(user, !slot.one_in("expired", 4)),
             ..request.clone()
         }),
-        1..11 => all.clone().find(has_changed).or_else(|| all.find(is_limited)),
+        1..7 => all.clone().find(has_changed).or_else(|| all.find(is_limited)),
         _ => None,
     };
     favoured.unwrap_or(request)

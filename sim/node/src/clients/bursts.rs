@@ -3,8 +3,8 @@
 //! Such a moment lasts for milliseconds, so the clients that act at random times seldom meet one.
 
 use super::GROUPS;
-use super::calls::Family;
 use crate::check::ledger::Step;
+use crate::focus::Feature;
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
 use crate::world::machine::Machine;
@@ -23,7 +23,7 @@ const PERIOD: u64 = 8 * MILLISECOND;
 /// The number of requests in a burst.
 const SIZE: u64 = 6;
 /// The least time between two bursts for one kind of entry.
-const REST: u64 = 700 * MILLISECOND;
+const REST: u64 = 300 * MILLISECOND;
 
 /// A reason for a burst. It differs for each occasion.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -47,16 +47,18 @@ fn moment(world: &World, machine: &Machine) -> Option<Moment> {
     other.map(|_| Moment::Diverges(last.term)).or(lacks_streams.then_some(Moment::MissesStreams))
 }
 
-/// Every method, weighted by how often its families call it.
-fn methods(families: &[&Family]) -> Vec<(&'static str, u64)> {
-    let mut rates = BTreeMap::new();
-    for family in families {
-        let total: u64 = family.methods.iter().map(|(_, weight)| weight).sum();
-        for (method, weight) in family.methods {
-            *rates.entry(*method).or_default() += 1_000 * SECOND * weight / total / family.period;
+/// Every method, weighted by how often its family calls it.
+fn methods(world: &World, features: &[Feature]) -> Vec<(&'static str, u64)> {
+    let (setup, mut rates) = (&world.setup, vec![("none", 1)]);
+    for (feature, families) in GROUPS {
+        let share = u64::from(features.contains(feature) && setup.uses(*feature))
+            * if setup.has(*feature) { 4_000 } else { 1_000 };
+        for family in *families {
+            let total = family.period * family.methods.iter().map(|it| it.1).sum::<u64>();
+            rates.extend(family.methods.iter().map(|it| (it.0, share * SECOND * it.1 / total)));
         }
     }
-    [("none", 1)].into_iter().chain(rates).collect()
+    rates
 }
 
 /// Waits until a machine has a moment other than its `last`. Returns `None` when the workload ends.
@@ -72,48 +74,48 @@ async fn next_target(world: &World, last: &mut [Option<Moment>]) -> Option<usize
     None
 }
 
-/// The groups of families that depend on an entry. The empty name stands for all.
-fn dependents(step: &Step) -> &'static [&'static str] {
+/// The features that depend on an entry.
+fn dependents(step: &Step) -> &'static [Feature] {
+    use Feature::{
+        Access, Brokers, Exports, History, Keys, Operations, Remotes, Status, Streams, Topics,
+    };
     let is = |prefix: &str| step.changes.iter().any(|it| it.name().starts_with(prefix.as_bytes()));
     match step.changes.first() {
         _ if matches!(step.entry.body, Body::Membership(_)) => {
-            &["brokers", "brokers", "status", ""]
+            &[Brokers, Status, Operations, Streams]
         }
-        _ if is("_holdfast/access/") => &["", "access"],
-        _ if is("_holdfast/brokers/") => &["brokers"],
-        _ if is("_holdfast/remotes/") => &["remotes"],
-        _ if is("_holdfast/") => &["status", "topics"],
-        Some(Change::Put { .. } | Change::Delete { .. }) => &["keys"],
-        None if step.mvcc_command().is_some() => &["keys"],
-        _ => &["topics"],
+        _ if is("_holdfast/access/") => {
+            &[Access, Keys, History, Topics, Streams, Exports, Remotes, Brokers, Operations]
+        }
+        _ if is("_holdfast/brokers/") => &[Brokers],
+        _ if is("_holdfast/remotes/") => &[Remotes],
+        _ if is("_holdfast/") => &[Status, Topics, Operations],
+        None if step.mvcc_command().is_some() => &[History],
+        Some(Change::Put { .. } | Change::Delete { .. }) => &[Keys, History],
+        _ => &[Topics, Remotes, Operations],
     }
 }
 
-/// Sends calls of a group of families to one machine at once.
+/// Sends calls of these features to one machine at once, as far as the seed uses them.
 fn burst(
     world: &Rc<World>,
     (client, number): (usize, u64),
-    group: &str,
+    features: &[Feature],
     target: usize,
 ) -> impl Future + use<> {
-    let groups = GROUPS.iter().filter(|it| it.0.ends_with(group));
-    let families = Vec::from_iter(groups.flat_map(|it| it.1));
-    let (methods, place) = (methods(&families), (Stream::Op, Actor::Client(client)));
-    let call = |slot: Slot| {
-        let able = families.iter().filter(|it| it.methods.iter().any(|it| it.0 == slot.kind));
-        (slot.pick("family", &Vec::from_iter(able)).call)(Rc::clone(world), slot.at(target))
-    };
+    let (methods, place) = (methods(world, features), (Stream::Op, Actor::Client(client)));
+    let call = |slot: Slot| super::call(world, slot.at(target));
     world.mark("burst");
     let slots = (0..SIZE).filter_map(|it| slots::draw(world, place, number * SIZE + it, &methods));
     join_all(Vec::from_iter(slots.map(call)))
 }
 
-/// Waits for a commit and delays it at one node. Returns that machine, the index, and the groups to call there.
+/// Waits for a commit and delays it at one node. Returns that machine, the index, and the features to call there.
 /// Each kind of entry but a configuration then rests, so that frequent kinds do not crowd out the others.
 async fn next_commit(
     world: &World,
-    rests: &mut BTreeMap<&[&str], u64>,
-) -> Option<(usize, u64, &'static [&'static str])> {
+    rests: &mut BTreeMap<&[Feature], u64>,
+) -> Option<(usize, u64, &'static [Feature])> {
     loop {
         let left = world.setup.duration.checked_sub(world.now() + SECOND / 2)?;
         holdfast_env::timeout(Duration::from_micros(left), world.commits.notified()).await.ok()?;
@@ -140,20 +142,16 @@ async fn next_commit(
 /// The bursts after commits use the next client's number.
 pub(super) async fn run(world: &Rc<World>, client: usize) {
     world.choices.borrow_mut().enter_at(Stream::Op, Actor::Client(client), 0);
-    let is_off = world.choices.borrow_mut().chance("off", 1000 - world.setup.actors);
-    let share = if world.setup.has_leases { 900 } else { 400 };
-    let follows_commits = world.choices.borrow_mut().chance("after-commits", share);
+    let follows_commits = world.choices.borrow_mut().chance("after-commits", 700);
     world.choices.borrow_mut().leave();
     let moments = stream::unfold(vec![None; world.machines.len()], async |mut last| {
-        let target = if is_off { None } else { next_target(world, &mut last).await }?;
-        Some((vec![burst(world, (client, world.now() / PERIOD), "", target)], last))
+        let target = next_target(world, &mut last).await?;
+        Some((burst(world, (client, world.now() / PERIOD), &world.setup.used, target), last))
     });
     let commits = stream::unfold(BTreeMap::new(), async |mut rests| {
         let next = if follows_commits { next_commit(world, &mut rests).await } else { None };
-        let (target, index, groups) = next?;
-        let bursts =
-            (4 * index..).zip(groups).map(|(at, it)| burst(world, (client + 1, at), it, target));
-        Some((Vec::from_iter(bursts), rests))
+        let (target, index, features) = next?;
+        Some((burst(world, (client + 1, 4 * index), features, target), rests))
     });
-    stream::select(moments, commits).for_each_concurrent(None, |it| join_all(it).map(drop)).await;
+    stream::select(moments, commits).for_each_concurrent(None, |it| it.map(drop)).await;
 }

@@ -3,6 +3,7 @@
 
 use super::request::Request;
 use crate::check::rights::Right;
+use crate::focus::Feature;
 use crate::slots::{Slot, Slots};
 use crate::world::World;
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -22,6 +23,9 @@ pub(crate) trait Call: Clone + Debug + 'static {
 
     /// Draws the arguments for the method `slot.kind`.
     fn draw(request: &Request, slot: &Slot) -> Self;
+
+    /// The name of the method, if this response means that it has done its work.
+    fn success(&self, response: &Value) -> Option<&'static str>;
 
     /// The freshness that the protocols ask for. [`Need::Read`] stands for that of the request's level.
     fn need(&self) -> Need;
@@ -46,7 +50,7 @@ pub(crate) struct Family {
     pub(crate) methods: &'static [(&'static str, u64)],
     /// The usual time between two calls of one client.
     pub(crate) period: Micros,
-    pub(crate) call: fn(Rc<World>, Slot) -> LocalBoxFuture<'static, ()>,
+    pub(super) call: fn(Rc<World>, Slot) -> LocalBoxFuture<'static, ()>,
 }
 
 impl Family {
@@ -62,19 +66,31 @@ impl Family {
     pub(crate) async fn any(self, world: &Rc<World>, slot: Slot) {
         let kinds = self.methods.iter().flat_map(|(kind, weight)| (0..*weight).map(|_| *kind));
         let kind = slot.pick("method", &Vec::from_iter(kinds));
-        (self.call)(Rc::clone(world), Slot { kind, ..slot }).await;
+        self.one(world, Slot { kind, ..slot }).await;
+    }
+
+    /// Calls the method `slot.kind`. The tasks that serve the call inherit the slot.
+    pub(crate) fn one(self, world: &Rc<World>, slot: Slot) -> impl Future<Output = ()> + use<> {
+        let (world, shared) = (Rc::clone(world), Some(Rc::new(slot)));
+        let mut call = (self.call)(Rc::clone(&world), slot);
+        std::future::poll_fn(move |cx| {
+            world.executor.serve(shared.clone(), || call.as_mut().poll(cx))
+        })
+    }
+
+    pub(crate) fn has(&self, method: &str) -> bool {
+        self.methods.iter().any(|it| it.0 == method)
     }
 
     /// Makes calls until the workload ends. A slow node does not keep the client from calling the others.
-    pub(crate) async fn run(self, world: &Rc<World>, client: usize, share: u64) {
-        let slots = Slots::new(
-            world,
-            (Stream::Op, Actor::Client(client)),
-            (self.period, share),
-            self.methods,
-        );
+    pub(crate) async fn run(self, world: &Rc<World>, client: usize, feature: Feature) {
+        let (setup, place) = (&world.setup, (Stream::Op, Actor::Client(client)));
+        let (period, idle) =
+            if setup.has(feature) { (self.period / 3, 0) } else { (self.period, 2) };
+        let share = if setup.uses(feature) { 1000 } else { 0 };
+        let slots = Slots::new(world, place, (period, share), self.methods).with_idle(idle);
         let slots = stream::unfold(slots, async |mut slots| Some((slots.next().await?, slots)));
-        slots.for_each_concurrent(None, |slot| (self.call)(Rc::clone(world), slot)).await;
+        slots.for_each_concurrent(None, |slot| self.one(world, slot)).await;
     }
 }
 
@@ -100,6 +116,7 @@ pub(crate) async fn execute<C: Call>(request: Request, call: C) -> Result<Value,
     let (request, sent) = (Request { need, ..request }, call.clone());
     let send = async move |service: &Service, cx: Context| sent.send(service, cx).await;
     let result = request.clone().retry(call.final_rejections().unwrap_or_default(), send).await;
+    result.iter().filter_map(|it| call.success(it)).for_each(|method| request.count(method));
     if !request.world.ledger.borrow().is_closed {
         let describe = |why| format!("{why}; the call was {:.600}", format!("{call:?}"));
         request.world.check(

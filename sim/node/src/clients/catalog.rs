@@ -4,30 +4,37 @@ use super::broker::directory;
 use super::calls::Call;
 use super::oracle::{self, INVALID, Outcome, Row, page, rejection, require};
 use super::reads::is_fresh;
-use super::request::{Request, inside, json};
-use super::topics::{NAMES, SCHEMAS};
+use super::request::{Request, json};
+use super::topics::NAMES;
 use crate::check::ledger::Log;
 use crate::check::rights::{Level, Right};
 use crate::slots::Slot;
 use crate::world::world;
-use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::records::{Assignment, Link, Owner};
-use holdfast_fsm::topics::{AddSchema, TopicCommand};
 use holdfast_fsm::view::{Schema, WholeTopic};
 use holdfast_log::Disk;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::copy::wanted;
-use holdfast_node::store::submit;
 use holdfast_partitions::plane::Place;
 use holdfast_service::partitions::ListPartitions;
 use holdfast_service::{Age, Consistency, Context, Need, Read, Service};
 use holdfast_sim::model::{Model, is_name};
 use serde_json::{Value, json};
 
+methods! {
+    ListTopics "list_topics" 3,
+    DescribeTopic "describe_topic" 3,
+    ListSchemas "list_schemas" 2,
+    Schema "schema" 2,
+    ListLinks "list_links" 2,
+    Link "link" 2,
+    Partitions "partitions" 5,
+}
+
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
 pub(super) struct Query {
-    method: &'static str,
+    method: Method,
     name: String,
     level: Consistency,
     limit: Option<usize>,
@@ -55,15 +62,7 @@ pub(super) fn index_of(request: &Request, read: &Value) -> Result<u64, String> {
 }
 
 impl Call for Query {
-    const METHODS: &[(&str, u64)] = &[
-        ("list_topics", 3),
-        ("describe_topic", 3),
-        ("list_schemas", 2),
-        ("schema", 2),
-        ("list_links", 2),
-        ("link", 2),
-        ("partitions", 5),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
@@ -73,20 +72,9 @@ impl Call for Query {
         });
         slot.generate(log, NAMES, |draw| {
             let name = draw.name();
-            if slot.kind.contains("schema") && draw.model.topic(&name).is_some() {
-                let (name, incarnation) = (name.clone(), draw.incarnation(&name));
-                let document = match slot.one_in("no JSON", 6) {
-                    true => [b"?", &draw.schema()[..]].concat().into(),
-                    false => slot.pick("schema", &SCHEMAS).into(),
-                };
-                let add = TopicCommand::AddSchema(AddSchema { name, incarnation, document });
-                let mut add = CheckedCommand::from(TopicOperation::Topic(add));
-                add.checked = draw.model.to_check(&add);
-                world.spawn(store(request.clone(), add));
-            }
             let number = slot.pick("after", &[0, 0, 1, 1, 2, u32::MAX]);
             Self {
-                method: slot.kind,
+                method: Method::of(slot),
                 name,
                 level: request.level,
                 limit: oracle::limit(slot),
@@ -101,6 +89,10 @@ impl Call for Query {
         })
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(self.method.name())
+    }
+
     fn need(&self) -> Need {
         Need::Read
     }
@@ -108,9 +100,9 @@ impl Call for Query {
     fn right(&self, request: &Request) -> Right {
         let end = request.world.ledger.borrow().metadata.end();
         match self.method {
-            _ if !self.is_valid() || self.method == "partitions" => oracle::everybody(),
-            "list_topics" | "list_links" => Right::All(Vec::new()),
-            "link" => Right::topic(Level::Read, &self.name),
+            _ if !self.is_valid() || self.method == Method::Partitions => oracle::everybody(),
+            Method::ListTopics | Method::ListLinks => Right::All(Vec::new()),
+            Method::Link => Right::topic(Level::Read, &self.name),
             _ => Right::whole_topic(Level::Read, &self.name, request.applied..=end),
         }
     }
@@ -119,19 +111,21 @@ impl Call for Query {
         let Self { name, level, limit, topic, node, moving, here, .. } = self;
         let (after, version) = self.after.clone().unzip();
         Ok(match self.method {
-            "list_topics" => encoded(service.list_topics(&cx, after, limit, level).await?),
-            "describe_topic" => encoded(service.describe_topic(&cx, name, level).await?),
-            "list_schemas" => {
+            Method::ListTopics => encoded(service.list_topics(&cx, after, limit, level).await?),
+            Method::DescribeTopic => encoded(service.describe_topic(&cx, name, level).await?),
+            Method::ListSchemas => {
                 encoded(service.list_schemas(&cx, name, version, limit, level).await?)
             }
-            "schema" => {
+            Method::Schema => {
                 let Read { value, applied, age } =
                     service.schema(&cx, name, self.version, level).await?;
                 encoded(Read { value: format!("{:?}", value.into_inner()), applied, age })
             }
-            "list_links" => encoded(service.list_links(&cx, topic, after, limit, level).await?),
-            "link" => encoded(service.link(&cx, &name, level).await?),
-            _ => {
+            Method::ListLinks => {
+                encoded(service.list_links(&cx, topic, after, limit, level).await?)
+            }
+            Method::Link => encoded(service.link(&cx, &name, level).await?),
+            Method::Partitions => {
                 let me = world().current_machine().and_then(|it| it.node());
                 let list = ListPartitions {
                     topic,
@@ -170,22 +164,11 @@ impl Call for Query {
     }
 }
 
-/// Adds a schema for later reads. It bypasses the service, which would compile it on a real thread.
-async fn store(Request { world, machine, .. }: Request, schema: CheckedCommand) {
-    let stored = inside(&world, &world.machines[machine], async move |node| {
-        let command = schema.encode(None, node.request_id());
-        submit(&node, command.expect("the codec allows its size"), Some(1_000)).await
-    });
-    if let Some(Err(error)) = stored.await {
-        tracing::debug!("a schema was not added: {}", error.message);
-    }
-}
-
 impl Query {
     fn is_valid(&self) -> bool {
         match self.method {
-            "describe_topic" | "link" => is_name(&self.name),
-            "schema" => !self.version.starts_with('-'),
+            Method::DescribeTopic | Method::Link => is_name(&self.name),
+            Method::Schema => !self.version.starts_with('-'),
             _ => self.limit != Some(0),
         }
     }
@@ -200,11 +183,11 @@ impl Query {
         let log = &request.world.ledger.borrow().metadata;
         let follows = |row: &Row| self.after.as_ref().is_none_or(|after| row.1 > after.0);
         let mut listing = match self.method {
-            "list_topics" => {
+            Method::ListTopics => {
                 let rows = log.model(index).topics().into_iter().map(|it| topic(log, index, it));
                 page("topics", rows.filter(follows).collect(), self.limit, may)
             }
-            "list_links" => {
+            Method::ListLinks => {
                 let mut states = Vec::from_iter(
                     (request.applied.min(index)..=index).map(|at| log.model(at).links()),
                 );
@@ -217,7 +200,7 @@ impl Query {
                     oracle::scanned(states.iter().map(rows).collect(), &read["value"]["links"]);
                 page("links", rows, self.limit, may)
             }
-            "link" => {
+            Method::Link => {
                 let found = log
                     .model(index)
                     .links()
@@ -227,7 +210,7 @@ impl Query {
                 require(may(&Right::topic(Level::Read, &self.name)), "forbidden")?;
                 return found.map(|it| it.2).ok_or_else(|| rejection("link_not_found"));
             }
-            "partitions" => {
+            Method::Partitions => {
                 let rows = log.model(index).assignments();
                 let rows = rows.iter().filter_map(|it| self.partition(request, it, read));
                 let mut page = page("partitions", rows.collect(), self.limit, may);
@@ -251,12 +234,12 @@ impl Query {
         let whole = model.topic(&self.name).ok_or_else(|| rejection("topic_not_found"))?;
         let mut schemas = model.schemas(&self.name).into_iter();
         match self.method {
-            "schema" => {
+            Method::Schema => {
                 let found =
                     schemas.rfind(|it| ["latest", &it.version.to_string()].contains(&self.version));
                 Ok(json!(format!("{:?}", found.ok_or_else(|| rejection("schema_not_found"))?)))
             }
-            "list_schemas" => {
+            Method::ListSchemas => {
                 let row = |it: Schema| json!({ "added": it.added, "bytes": it.document.len(), "version": it.version });
                 let mut rest = schemas.skip(after as usize);
                 let rows = Vec::from_iter(rest.by_ref().take(self.limit.unwrap_or(1_000)).map(row));

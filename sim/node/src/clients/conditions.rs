@@ -93,12 +93,6 @@ pub(super) fn judge(
     Err(format!("{:?} got {response}, but {indexes:?} pass only {met:?}", request.caller))
 }
 
-/// The conditions for a method, from a table whose rows begin with methods that are separated by spaces.
-pub(super) fn rows_of(method: &str, table: &[(&str, &'static str, bool)]) -> Conditions {
-    let rows = table.iter().filter(|(methods, ..)| methods.split(' ').any(|it| it == method));
-    rows.map(|(_, name, holds)| (*name, *holds)).collect()
-}
-
 /// Runs a read, and adds what [`judge`] needs to check its freshness.
 pub(super) async fn timed<T: Serialize>(
     read: impl Future<Output = Result<Read<T>, Error>>,

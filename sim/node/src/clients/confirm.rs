@@ -50,6 +50,10 @@ impl Call for Question {
         }
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(Self::METHODS[0].0)
+    }
+
     fn need(&self) -> Need {
         self.need
     }

@@ -23,6 +23,13 @@ use serde_json::{Value, json};
 use std::rc::Rc;
 use std::time::Duration;
 
+methods! {
+    ReadEvents "read_events" 8,
+    Stream "stream" 3,
+    Streams "streams" 3,
+    MayUseStream "may_use_stream" 1,
+}
+
 /// A read that waits confirms this often that its node has a quorum. The rest allows for drift.
 const CONFIRMS_EVERY: Micros = 5_100 * MILLISECOND;
 
@@ -45,7 +52,7 @@ async fn call(world: Rc<World>, slot: Slot) {
         .map(|(name, it)| (it.version, name.clone()))
         .max();
     if let Some((version, name)) =
-        longest.filter(|_| slot.kind == "read_events" && slot.one_in("follows", 2))
+        longest.filter(|_| query.method == Method::ReadEvents && slot.one_in("follows", 2))
     {
         let positions = [0, version.saturating_sub(1_001), version, version + 9, u64::MAX];
         let (after, limit) = (Some(slot.pick("from", &positions)), query.limit.map(|_| 1_001));
@@ -62,7 +69,7 @@ async fn call(world: Rc<World>, slot: Slot) {
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
 pub(super) struct Query {
-    method: &'static str,
+    method: Method,
     /// The stream. A listing with `after` continues after it.
     name: String,
     level: Consistency,
@@ -101,8 +108,7 @@ pub(crate) fn events(page: &Value) -> Vec<(u64, Bytes)> {
 }
 
 impl Call for Query {
-    const METHODS: &[(&str, u64)] =
-        &[("read_events", 8), ("stream", 3), ("streams", 3), ("may_use_stream", 1)];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let (world, ledger) = (&request.world, request.world.ledger.borrow());
@@ -127,10 +133,10 @@ impl Call for Query {
             let consumers = [draw.name(), "reader".to_owned()];
             let per_mille = if after.is_some() { 40 } else { 600 };
             Self {
-                method: slot.kind,
+                method: Method::of(slot),
                 name,
                 level: request.level,
-                access: if slot.kind == "may_use_stream" {
+                access: if Method::of(slot) == Method::MayUseStream {
                     slot.pick("access", &accesses)
                 } else {
                     accesses[0]
@@ -148,14 +154,18 @@ impl Call for Query {
         })
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(self.method.name())
+    }
+
     fn need(&self) -> Need {
         if self.access.0 == Level::Read { Need::Read } else { Need::Recent }
     }
 
     fn right(&self, _: &Request) -> Right {
         match self.method {
-            "streams" => Right::All(Vec::new()),
-            "may_use_stream" => right(self.access.0, &self.name, self.consumer.as_deref()),
+            Method::Streams => Right::All(Vec::new()),
+            Method::MayUseStream => right(self.access.0, &self.name, self.consumer.as_deref()),
             _ => right(Level::Read, &self.name, None),
         }
     }
@@ -195,7 +205,7 @@ impl Call for Query {
         let (world, ledger, read) =
             (&request.world, request.world.ledger.borrow(), oracle::fields(result));
         let (log, found) = (&ledger.metadata, result.as_ref().map(|it| &it["value"]));
-        if self.method == "may_use_stream" {
+        if self.method == Method::MayUseStream {
             let is_valid = is_name(&self.name) && self.consumer.as_deref().is_none_or(is_name);
             return oracle::explain(
                 found,
@@ -239,15 +249,15 @@ impl Query {
         let Self { name, level, after, consumer, incarnation, history, limit, wait_ms, .. } =
             self.clone();
         match self.method {
-            "may_use_stream" => service
+            Method::MayUseStream => service
                 .may_use_stream(cx, self.access.1, &name, consumer.as_deref())
                 .map(|()| (0, Value::Null)),
-            "stream" => service.stream(cx, name, level).await.map(|it| (it.0, json(&it.1))),
-            "streams" => {
+            Method::Stream => service.stream(cx, name, level).await.map(|it| (it.0, json(&it.1))),
+            Method::Streams => {
                 let page = service.streams(cx, after.map(|_| name), limit, level).await?;
                 Ok((page.applied, json(&page)))
             }
-            _ => {
+            Method::ReadEvents => {
                 let query =
                     ReadEvents { after, consumer, incarnation, history, limit, wait_ms, level };
                 service.read_events(cx, name, query).await.map(|it| (it.0, json(&it.1)))
@@ -263,8 +273,8 @@ impl Query {
         may: &dyn Fn(&Right) -> bool,
     ) -> Outcome {
         let log = &request.world.ledger.borrow().streams;
-        require(self.method == "stream" || self.limit != Some(0), INVALID)?;
-        if self.method == "streams" {
+        require(self.method == Method::Stream || self.limit != Some(0), INVALID)?;
+        if self.method == Method::Streams {
             let follows = |it: &Row| self.after.is_none() || it.1 > self.name;
             let rows = |at| log.model(at).streams().iter().map(listed).filter(follows).collect();
             let states = (number(read, "first").clamp(self.floor, at)..=at).map(rows).collect();
@@ -277,7 +287,7 @@ impl Query {
         require(may(&self.right(request)), "forbidden")?;
         let stream =
             |at| log.model(at).streams().get(&self.name).ok_or(rejection("stream_not_found"));
-        if self.method == "stream" {
+        if self.method == Method::Stream {
             let stream = stream(at)?;
             let mut row = listed((&self.name, stream)).2;
             row["consumers"] = Value::from_iter(stream.cursors.iter().map(|(name, through)| {

@@ -52,6 +52,10 @@ impl Call for Export {
         }
     }
 
+    fn success(&self, response: &Value) -> Option<&'static str> {
+        response.is_object().then_some(Self::METHODS[0].0)
+    }
+
     fn need(&self) -> Need {
         Need::Read
     }

@@ -26,15 +26,17 @@ use holdfast_sim::model::Change;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
+methods! {
+    Put "put" 10,
+    RenewKey "renew_key" 3,
+    Delete "delete" 3,
+    DeletePrefix "delete_prefix" 2,
+    Transact "transact" 4,
+    Batch "batch" 2,
+}
+
 pub(super) const FAMILY: Family = Family {
-    methods: &[
-        ("put", 10),
-        ("renew_key", 3),
-        ("delete", 3),
-        ("delete_prefix", 2),
-        ("transact", 4),
-        ("batch", 2),
-    ],
+    methods: Method::ALL,
     period: 40 * MILLISECOND,
     call: |world, slot| {
         Box::pin(async move { world.check("honest-results", call(&world, slot).await) })
@@ -109,18 +111,18 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
 
 fn draw(request: &Request, slot: &Slot) -> Vec<Write> {
     let (key, ttl_ms) = generate(request, slot, |draw| (draw.key(), draw.ttl()));
-    vec![match slot.kind {
-        "batch" => return draw_batch(request, slot),
-        "delete" => Write::Delete(key),
-        "delete_prefix" => Write::DeletePrefix(slot.pick("prefix", PREFIXES)),
-        "transact" => Write::Transact(arguments::transaction(request, slot)),
-        "renew_key" => {
+    vec![match Method::of(slot) {
+        Method::Batch => return draw_batch(request, slot),
+        Method::Delete => Write::Delete(key),
+        Method::DeletePrefix => Write::DeletePrefix(slot.pick("prefix", PREFIXES)),
+        Method::Transact => Write::Transact(arguments::transaction(request, slot)),
+        Method::RenewKey => {
             let log = &request.world.ledger.borrow().metadata;
             let modified = log.value(&key, request.floor).map_or(0, |it| it.0);
             let modified = generate(request, &part(slot, 0), |it| it.near("index", modified));
             Write::Renew(key, modified, ttl_ms)
         }
-        _ => {
+        Method::Put => {
             let mut put = generate(request, slot, Store::draw);
             arguments::identify(request, slot, &put.key, &mut put.value);
             Write::Put(put)
@@ -196,7 +198,7 @@ async fn attempt(
     writes: &[Write],
     floor: u64,
 ) -> Result<Vec<Response>, String> {
-    let (is_batch, mut sent) = (slot.kind == "batch", writes.to_vec());
+    let (is_batch, mut sent) = (Method::of(slot) == Method::Batch, writes.to_vec());
     let send = async move |service: &Service, cx: Context| {
         if !is_batch {
             return Ok(vec![Ok(sent.remove(0).send(service, &cx).await?)]);
@@ -205,6 +207,7 @@ async fn attempt(
         Ok(responses.map(|it| it.map(|done| json(&done))).collect())
     };
     let (result, log) = (request.send(send).await, &request.world.ledger.borrow().metadata);
+    result.iter().for_each(|_| request.succeeded());
     let violation = || {
         let first = || writes.iter().find_map(|it| it.proposal().violation(log.model(0)));
         (writes.len() > 256).then_some(Kind::TooLarge).or_else(first)

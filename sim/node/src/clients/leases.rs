@@ -2,7 +2,7 @@
 
 use super::calls::{Call, Family, execute};
 use super::conditions::{
-    At, Conditions, draw_near, draw_text, is_text, judge, patched, rows_of, select, text, timed,
+    At, Conditions, draw_near, draw_text, is_text, judge, patched, select, text, timed,
 };
 use super::request::{Request, body, json, number};
 use crate::check::ensure;
@@ -16,6 +16,15 @@ use holdfast_node::error::Error;
 use holdfast_service::{Consistency, Context, Need, Service};
 use serde_json::{Value, json};
 use std::rc::Rc;
+
+methods! {
+    MayActAsBroker "may_act_as_broker" 1,
+    Brokers "brokers" 3,
+    RegisterBroker "register_broker" 6,
+    BrokerHeartbeat "broker_heartbeat" 9,
+    ReleaseBroker "release_broker" 2,
+    ForgetBroker "forget_broker" 2,
+}
 
 pub(super) const FAMILY: Family = Family::of::<Lease>(60 * MILLISECOND);
 const NODES: &[&str] = &["n1", "n2", "n4"];
@@ -46,7 +55,7 @@ pub(crate) async fn finish(world: &Rc<World>) {
     let forget_all = async || {
         let machine = members(world).find(|it| it.leads()).ok_or("no node leads")?;
         for (node, method) in
-            NODES.iter().flat_map(|it| [(it, "release_broker"), (it, "forget_broker")])
+            NODES.iter().flat_map(|it| [(it, Method::ReleaseBroker), (it, Method::ForgetBroker)])
         {
             let request = Request::by_owner(world, machine.number, Need::Current);
             if let Err(error) =
@@ -94,7 +103,7 @@ fn listing(at: At<'_>) -> Value {
 
 #[derive(Clone, Debug)]
 struct Lease {
-    method: &'static str,
+    method: Method,
     node: &'static str,
     fence: u64,
     level: Consistency,
@@ -102,19 +111,17 @@ struct Lease {
 }
 
 impl Call for Lease {
-    const METHODS: &[(&str, u64)] = &[
-        ("may_act_as_broker", 1),
-        ("brokers", 3),
-        ("register_broker", 6),
-        ("broker_heartbeat", 9),
-        ("release_broker", 2),
-        ("forget_broker", 2),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let node = NODES[slot.pick("node", &[0, 0, 0, 1, 1, 1, 2])];
         // Most calls prefer a broker whose lease or member has changed in an entry that the node has not applied.
         let log = &request.world.ledger.borrow().metadata;
+        // The second broker lets its short leases expire.
+        let now = At::start(request, log);
+        let is_silent =
+            now.version(LEASE, node).is_some() && now.record(RECORD, node)["lease_ms"] == 2_000;
+        let node = if node == NODES[1] && is_silent { NODES[0] } else { node };
         let state = |index, node: &str| {
             let at = At::start(request, log).at(index);
             at.version(LEASE, node).map(|fence| (fence, named(at, node)))
@@ -123,7 +130,7 @@ impl Call for Lease {
             NODES.iter().find(|it| state(request.applied, it) != state(request.floor, it));
         let node = changed.filter(|_| !slot.one_in("any broker", 4)).map_or(node, |it| *it);
         let node = if request.world.setup.has_leases { node } else { "none" };
-        let holder = Self::of_holder(request, slot.kind, node);
+        let holder = Self::of_holder(request, Method::of(slot), node);
         let odd = [None, Some(1_999), Some(2_509), Some(3_600_000), Some(3_600_001)];
         let rival = json!({
             "instance": draw_text(slot, "instance", &["one", "two"], 256),
@@ -136,18 +143,22 @@ impl Call for Lease {
         Self { fence: draw_near(slot, "fence", holder.fence), registration, ..holder }
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(self.method.name())
+    }
+
     fn need(&self) -> Need {
         match self.method {
-            "brokers" => Need::Read,
-            "forget_broker" => Need::Current,
+            Method::Brokers => Need::Read,
+            Method::ForgetBroker => Need::Current,
             _ => Need::Recent,
         }
     }
 
     fn right(&self, _: &Request) -> Right {
         match self.method {
-            "brokers" => Right::Cluster,
-            "forget_broker" => Right::Operate,
+            Method::Brokers => Right::Cluster,
+            Method::ForgetBroker => Right::Operate,
             _ => Right::topic(Level::Write, ""),
         }
     }
@@ -156,18 +167,20 @@ impl Call for Lease {
         let (cx, node, fence, instance) = (&cx, self.node.to_owned(), self.fence, self.instance());
         let fenced = body(json!({ "instance": instance, "fence": fence }));
         Ok(match self.method {
-            "may_act_as_broker" => json(&service.may_act_as_broker(cx)?),
-            "brokers" => timed(service.brokers(cx, self.level)).await?,
-            "register_broker" => {
+            Method::MayActAsBroker => json(&service.may_act_as_broker(cx)?),
+            Method::Brokers => timed(service.brokers(cx, self.level)).await?,
+            Method::RegisterBroker => {
                 json(&service.register_broker(cx, node, body(self.registration)).await?)
             }
-            "broker_heartbeat" => json!([false, service.broker_heartbeat(cx, node, fenced).await?]),
-            "release_broker" => {
+            Method::BrokerHeartbeat => {
+                json!([false, service.broker_heartbeat(cx, node, fenced).await?])
+            }
+            Method::ReleaseBroker => {
                 let lease = format!("leases/{fence}/{instance}");
                 world().intents.borrow_mut().revocations.insert(lease);
                 json(&service.release_broker(cx, node, fenced).await?)
             }
-            _ => json(&service.forget_broker(cx, node).await?),
+            Method::ForgetBroker => json(&service.forget_broker(cx, node).await?),
         })
     }
 
@@ -180,7 +193,7 @@ impl Call for Lease {
             Ok(Some(lease)) => {
                 let log = &world.ledger.borrow().metadata;
                 let written = At::start(request, log).at(log.end()).version(LEASE, self.node);
-                let is_resumed = self.method == "broker_heartbeat"
+                let is_resumed = self.method == Method::BrokerHeartbeat
                     && written > Some(request.floor)
                     && written > Some(self.fence);
                 world.mark(if is_resumed { "lease-resumed" } else { "lease-granted" });
@@ -197,7 +210,7 @@ impl Call for Lease {
 
 impl Lease {
     /// The call that the registered broker would make.
-    fn of_holder(request: &Request, method: &'static str, node: &'static str) -> Self {
+    fn of_holder(request: &Request, method: Method, node: &'static str) -> Self {
         let log = &request.world.ledger.borrow().metadata;
         let (at, level) = (At::start(request, log), request.level);
         let registration = select(at.record(RECORD, node), "instance address build lease_ms");
@@ -214,7 +227,9 @@ impl Lease {
         let exists = |key| at.version(key, self.node).is_some();
         let defaults = json!({ "member": record["member"], "lease_ms": 30_000 });
         match self.method {
-            "register_broker" => exists(LEASE) && *record == patched(&defaults, &self.registration),
+            Method::RegisterBroker => {
+                exists(LEASE) && *record == patched(&defaults, &self.registration)
+            }
             _ => {
                 fence == Some(self.fence)
                     && record["instance"] == self.instance()
@@ -235,22 +250,17 @@ impl Lease {
             at.error.is_some()
                 && (since..=at.index).any(|it| !is_of_member(at.at(it), node, record))
         };
-        let table = [
-            ("register_broker", "invalid_argument", !is_valid),
-            ("register_broker", "not_found", named(at, node).is_empty()),
-            (
-                "register_broker",
-                "lease_held",
-                is_leased && (!holds || was_foreign(at.request.floor)),
-            ),
-            ("register_broker", "lease_lost", has_ended),
-            ("broker_heartbeat release_broker", "lease_lost", !holds),
-            ("broker_heartbeat", "lease_lost", was_foreign(at.request.applied.max(self.fence))),
-            ("broker_heartbeat", "lease_lost", !is_of_member(at, node, record)),
-            ("forget_broker", "lease_held", is_leased),
-            ("forget_broker", "broker_not_found", record.is_null()),
-        ];
-        rows_of(self.method, &table)
+        conditions! { self.method;
+            RegisterBroker => "invalid_argument" if !is_valid,
+            RegisterBroker => "not_found" if named(at, node).is_empty(),
+            RegisterBroker => "lease_held" if is_leased && (!holds || was_foreign(at.request.floor)),
+            RegisterBroker => "lease_lost" if has_ended,
+            BrokerHeartbeat | ReleaseBroker => "lease_lost" if !holds,
+            BrokerHeartbeat => "lease_lost" if was_foreign(at.request.applied.max(self.fence)),
+            BrokerHeartbeat => "lease_lost" if !is_of_member(at, node, record),
+            ForgetBroker => "lease_held" if is_leased,
+            ForgetBroker => "broker_not_found" if record.is_null(),
+        }
     }
 
     fn facts(&self, at: At<'_>, response: &Value) -> Conditions {
@@ -262,7 +272,8 @@ impl Lease {
         let was_free = before.version(LEASE, node).is_none();
         let is_new = at.writes(RECORD, node);
         // A heartbeat checks the member after its entry.
-        let checked = if self.method == "register_broker" { at.request.floor } else { at.index };
+        let checked =
+            if self.method == Method::RegisterBroker { at.request.floor } else { at.index };
         let is_granted = self.holds(at)
             && at.index > at.request.floor
             && model.expires(format!("_holdfast/{LEASE}{node}").as_bytes())
@@ -272,13 +283,12 @@ impl Lease {
             && (checked..=at.log.end()).any(|it| is_of_member(at.at(it), node, record));
         let ends = [LEASE, RENEWABLE].iter().all(|key| at.version(key, node).is_none())
             && *response == json!({ "node": node, "index": at.index });
-        let table = [
-            ("brokers", "listing", *response == listing(at) && at.allows(Right::Cluster)),
-            ("register_broker broker_heartbeat", "granted", is_granted),
-            ("register_broker broker_heartbeat", "draining", lease["draining"] == drains(at, node)),
-            ("release_broker", "released", ends && self.holds(before) && !record.is_null()),
-            ("forget_broker", "forgotten", ends && was_free && record.is_null()),
-        ];
-        rows_of(self.method, &table)
+        conditions! { self.method;
+            Brokers => "listing" if *response == listing(at) && at.allows(Right::Cluster),
+            RegisterBroker | BrokerHeartbeat => "granted" if is_granted,
+            RegisterBroker | BrokerHeartbeat => "draining" if lease["draining"] == drains(at, node),
+            ReleaseBroker => "released" if ends && self.holds(before) && !record.is_null(),
+            ForgetBroker => "forgotten" if ends && was_free && record.is_null(),
+        }
     }
 }

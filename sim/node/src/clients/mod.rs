@@ -1,12 +1,15 @@
 //! The workload. Each client checks the responses that it receives against the ledger.
 
-mod access;
+#[macro_use]
+mod methods;
+
+pub(crate) mod access;
 pub(crate) mod arguments;
 pub(crate) mod broker;
 mod bursts;
 pub(crate) mod calls;
 mod catalog;
-mod cluster;
+pub(crate) mod cluster;
 mod conditions;
 mod confirm;
 mod events;
@@ -19,6 +22,7 @@ pub(crate) mod operator;
 mod oracle;
 pub(crate) mod permits;
 pub(crate) mod pipeline;
+pub(crate) mod prepare;
 mod reads;
 mod remotes;
 pub(crate) mod request;
@@ -27,31 +31,32 @@ pub(crate) mod topics;
 mod waiting;
 pub(crate) mod watcher;
 
-use crate::world::{World, sleep};
+use crate::focus::Feature;
+use crate::slots::Slot;
+use crate::world::World;
 use calls::Family;
 use futures_util::future::join_all;
-use holdfast_consensus::Micros;
-use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
 
-/// The generated calls. Families that need each other's data are active in the same runs.
-const GROUPS: &[(&str, &[Family])] = &[
-    ("no-keys", &[mvcc::FAMILY, keys::FAMILY, reads::FAMILY, pipeline::FAMILY, watcher::FAMILY]),
+/// The generated calls.
+pub(crate) const GROUPS: &[(Feature, &[Family])] = &[
+    (Feature::History, &[mvcc::FAMILY]),
+    (Feature::Keys, &[keys::FAMILY, reads::FAMILY, pipeline::FAMILY, watcher::FAMILY]),
     (
-        "no-topics",
+        Feature::Topics,
         &[
             topics::FAMILY,
             Family::of::<catalog::Query>(55_000),
             Family::of::<confirm::Question>(180_000),
         ],
     ),
-    ("no-streams", &[Family::of::<streams::Write>(60_000), events::FAMILY]),
-    ("no-exports", &[Family::of::<export::Export>(400_000)]),
-    ("no-access", &[access::FAMILY]),
-    ("no-brokers", &[leases::FAMILY]),
-    ("no-remotes", &[remotes::FAMILY]),
-    ("no-status", &[Family::of::<cluster::Query>(80_000), cluster::CONTACT]),
-    ("no-operations", &[Family::of::<operator::Operation>(200_000)]),
+    (Feature::Streams, &[Family::of::<streams::Write>(60_000), events::FAMILY]),
+    (Feature::Exports, &[Family::of::<export::Export>(400_000)]),
+    (Feature::Access, &[access::FAMILY]),
+    (Feature::Brokers, &[leases::FAMILY]),
+    (Feature::Remotes, &[remotes::FAMILY]),
+    (Feature::Status, &[Family::of::<cluster::Query>(80_000), cluster::CONTACT]),
+    (Feature::Operations, &[Family::of::<operator::Operation>(200_000)]),
 ];
 /// Each family has one client. They are numbered in order, and tapes call the first one `c31`.
 const FIRST_CLIENT: usize = 30;
@@ -60,36 +65,53 @@ fn families() -> impl Iterator<Item = &'static Family> {
     GROUPS.iter().flat_map(|(_, families)| *families)
 }
 
-/// For each family, the chance in thousandths that it is active, and when it starts. A feature that is first used late
-/// meets faults and membership changes while it is being set up.
-fn shares(world: &World) -> Vec<(u64, Micros)> {
-    let (mut choices, setup, mut shares) = (world.choices.borrow_mut(), &world.setup, Vec::new());
-    choices.enter_at(Stream::Op, Actor::World, 0);
-    for (name, families) in GROUPS {
-        let is_active = match *name {
-            "no-access" if setup.has_users => true,
-            "no-brokers" => setup.has_leases,
-            "no-exports" if setup.is_doomed => true,
-            _ => !choices.chance(*name, 1000 - setup.actors.max(250)),
+/// Sequences of writes that change, delete or recreate what the calls of a feature rely on.
+pub(crate) fn conflicts(feature: Feature) -> Vec<Vec<&'static str>> {
+    macro_rules! of {
+        ($family:ident: $($($method:ident)+),+) => {
+            vec![$(vec![$($family::Method::$method.name()),+]),+]
         };
-        let share = if families.len() > 2 { setup.actors.max(750) } else { 1000 };
-        let start =
-            setup.duration / 8 * choices.choose("start", (0, 8), &[0, 0, 0, 0, 0, 0, 2, 3, 4]);
-        shares.extend(families.iter().map(|_| (u64::from(is_active) * share, start)));
     }
-    choices.leave();
-    shares
+    let topics = of!(topics: AlterTopic, DeleteTopic, DeleteTopic CreateTopic, AddSchema, Attach, Detach Attach);
+    match feature {
+        Feature::Keys | Feature::Exports => {
+            of!(keys: Put, Put, Delete, Delete Put, RenewKey, Transact)
+        }
+        Feature::History => {
+            of!(mvcc: Txn, Txn Txn, Txn Compact, RevokeLease GrantLease, RenewLeases, Resign)
+        }
+        Feature::Topics | Feature::Operations | Feature::Status => topics,
+        Feature::Streams => {
+            of!(streams: Append, Acknowledge, AlterStream, DeleteStream CreateStream)
+        }
+        Feature::Access => {
+            of!(access: SetRoles, SetPassword, RemoveUser, RemoveUser AddUser, RemoveRole, SetRole)
+        }
+        Feature::Brokers => {
+            of!(leases: BrokerHeartbeat, RegisterBroker, ReleaseBroker, ReleaseBroker RegisterBroker)
+        }
+        Feature::Remotes => {
+            of!(remotes: ChangeRemote, RemoveRemote CreateRemote, ChangeFeed, DetachFeed AttachFeed, AttachFeed)
+        }
+    }
+}
+
+/// Calls the method `slot.kind`.
+pub(crate) fn call(world: &Rc<World>, slot: Slot) -> impl Future<Output = ()> + use<> {
+    families().find(|it| it.has(slot.kind)).expect("it is a generated method").one(world, slot)
 }
 
 /// Runs until the workload has ended and every client has its last response.
 pub(crate) async fn run(world: Rc<World>) {
     let world = &world;
-    let clients = (FIRST_CLIENT..).zip(families()).zip(shares(world));
-    let clients = clients.map(|((client, family), (share, start))| async move {
-        sleep(start).await;
-        family.run(world, client, share).await;
-    });
-    tokio::join!(bursts::run(world, 19), permits::FAMILY.run(world, 21, 700), join_all(clients));
+    let all = GROUPS.iter().flat_map(|(feature, all)| all.iter().map(|it| (*feature, it)));
+    let clients =
+        (FIRST_CLIENT..).zip(all).map(|(client, (feature, it))| it.run(world, client, feature));
+    let guarded =
+        if world.setup.has(Feature::Operations) { Feature::Operations } else { Feature::Topics };
+    let permits = permits::FAMILY.run(world, 21, guarded);
+    tokio::join!(bursts::run(world, 19), permits, join_all(clients), prepare::maintain(world));
+    crate::waits::finish(world).await;
     leases::finish(world).await;
 }
 

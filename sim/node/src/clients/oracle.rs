@@ -158,7 +158,7 @@ pub(super) fn explain(
 ) -> Result<(), String> {
     let found = match result {
         Err(error) if !is_verdict(error) => return Ok(()),
-        Err(error) if error.kind != kind_of(error.code) => {
+        Err(error) if error.kind != kind_of(error) => {
             return Err(format!("{error:?} has the wrong kind"));
         }
         Err(error) => {
@@ -180,8 +180,9 @@ pub(super) fn explain(
     Err(format!("the response is {found:.1000}, but the model allows {others:.2000}"))
 }
 
-fn kind_of(code: &str) -> Kind {
-    match code {
+fn kind_of(Error { code, details, .. }: &Error) -> Kind {
+    match *code {
+        "wrong_version" if details.contains_key("schema") => Kind::PreconditionFailed,
         INVALID => Kind::Invalid,
         "too_large" => Kind::TooLarge,
         "history_changed" => Kind::Gone,

@@ -19,21 +19,29 @@ use holdfast_partitions::stamp::CopyStamp;
 use holdfast_service::Need;
 use std::rc::Rc;
 
+methods! {
+    ReplaceCursor "replace_cursor" 16,
+    AdvanceCursor "advance_cursor" 8,
+    DropCursor "drop_cursor" 10,
+    Discard "discard" 4,
+    Trash "trash" 4,
+    TrashMoved "trash_moved" 8,
+    Create "create" 2,
+    Lease "lease" 3,
+    Misplace "misplace" 1,
+}
+
 pub(crate) const FAMILY: Family = Family {
-    methods: &[
-        ("replace_cursor", 16),
-        ("advance_cursor", 8),
-        ("drop_cursor", 10),
-        ("discard", 4),
-        ("trash", 4),
-        ("trash_moved", 8),
-        ("create", 2),
-        ("lease", 3),
-        ("misplace", 1),
-    ],
+    methods: Method::ALL,
     period: 40 * MILLISECOND,
     call: |world, slot| Box::pin(call(world, slot)),
 };
+
+impl Method {
+    const fn uses_cursor(self) -> bool {
+        matches!(self, Self::ReplaceCursor | Self::AdvanceCursor | Self::DropCursor)
+    }
+}
 
 /// The arguments of all methods. Each uses some of them.
 struct Use {
@@ -50,8 +58,8 @@ async fn call(outer: Rc<World>, slot: Slot) {
     let number = Request::draw(&outer, &slot, Need::Recent).machine;
     let verdict = inside(&outer, &outer.machines[number], async move |node| {
         let it = Use::draw(slot, node.partitions()?, node.view()?.clone())?;
-        match slot.kind {
-            "lease" => Some(it.write(&world().machines[number]).await),
+        match Method::of(&slot) {
+            Method::Lease => Some(it.write(&world().machines[number]).await),
             _ => holdfast_env::blocking(move || it.run(&world().machines[number])).await.ok(),
         }
     });
@@ -67,7 +75,7 @@ impl Use {
         let copies = Vec::from_iter(plane.list().ok()?.into_iter().filter_map(|it| it.stamp.ok()));
         // Most cursors are in one copy, so that their calls meet.
         let copy = copies.iter().find(|it| it.topic.name.starts_with("data"));
-        let copy = copy.filter(|_| slot.kind.contains("cursor") && !slot.one_in("any", 5));
+        let copy = copy.filter(|_| Method::of(&slot).uses_cursor() && !slot.one_in("any", 5));
         let copy = copy.or(copies.get(slot.draw("copy") % copies.len().max(1)))?.clone();
         let known = live(log.model(log.end().saturating_sub(slot.pick("age", &[0, 0, 6, 25, 90]))));
         let stamp = |kind| {
@@ -76,7 +84,7 @@ impl Use {
             Some(Stamp { cluster: copy.cluster(), ..it.clone() })
         };
         let (topic, stored) = (stamp(ResourceKind::Topic)?, plane.cursors(&copy).ok()?.pop());
-        let is_stored = slot.one_in("stored", 4) == (slot.kind == "replace_cursor");
+        let is_stored = slot.one_in("stored", 4) == (Method::of(&slot) == Method::ReplaceCursor);
         let attachment = (stored.filter(|_| is_stored).map(|it| it.1.attachment))
             .or_else(|| stamp(ResourceKind::Attachment))
             .unwrap_or(Stamp { kind: ResourceKind::Attachment, ..topic.clone() });
@@ -111,13 +119,15 @@ impl Use {
     /// Asks for a permit, which the guard must grant only for a true claim, and contradict only for a false one.
     fn permit(&self, machine: &Machine, file: Option<Stamp>) -> Result<Option<Permit>, String> {
         let (world, slot, copy) = (world(), self.slot, self.copy.clone());
-        let other = slot.one_in("other claim", 6).then(|| slot.pick("claim", FAMILY.methods).0);
+        let other = slot
+            .one_in("other claim", 6)
+            .then(|| Method::of(&Slot { kind: slot.pick("claim", Method::ALL).0, ..slot }));
         let (attachment, length) = (self.to.attachment.clone(), slot.pick("length", &[0, 1, 2, 5]));
-        let mut claim = match other.unwrap_or(slot.kind) {
-            "replace_cursor" => Claim::Current { attachment, file },
-            "drop_cursor" => Claim::Gone(attachment),
-            "discard" => Claim::Gone(self.topic.clone()),
-            "trash" => Claim::CopyGone(copy),
+        let mut claim = match other.unwrap_or(Method::of(&slot)) {
+            Method::ReplaceCursor => Claim::Current { attachment, file },
+            Method::DropCursor => Claim::Gone(attachment),
+            Method::Discard => Claim::Gone(self.topic.clone()),
+            Method::Trash => Claim::CopyGone(copy),
             _ => Claim::MovedAway { copy, length },
         };
         let ours = claim.clone();
@@ -147,9 +157,9 @@ impl Use {
     }
 
     fn run(&self, machine: &Machine) -> Result<(), String> {
-        let (kind, disk, place) = (self.slot.kind, machine.disk(), Place::of(&self.copy));
+        let (kind, disk, place) = (Method::of(&self.slot), machine.disk(), Place::of(&self.copy));
         // An operator moves an empty copy to the trash by mistake. The node must restore it.
-        if kind == "misplace" && !self.copy.topic.name.starts_with("data") {
+        if kind == Method::Misplace && !self.copy.topic.name.starts_with("data") {
             let [from, to] = ["topics", "trash"].map(|it| format!("{DATA_DIR}/data/{it}"));
             let moved = disk.rename(&format!("{from}/{place}"), &format!("{to}/{place}"));
             let moved = moved.and_then(|()| disk.sync_dir(&from)).and_then(|()| disk.sync_dir(&to));
@@ -158,11 +168,11 @@ impl Use {
         let cursor = || self.partitions.plane().cursor(&self.copy, &self.child).ok().flatten();
         let file = cursor().filter(|_| !self.slot.one_in("no file", 8));
         let permit = match kind {
-            "advance_cursor" | "create" | "misplace" => None,
+            Method::AdvanceCursor | Method::Create | Method::Misplace => None,
             _ => self.permit(machine, file.map(|it| it.cursor.attachment))?,
         };
         // With a cursor, an empty copy could not move.
-        if !self.has(machine, if kind.contains("cursor") { RECORDS } else { "stamp" }) {
+        if !self.has(machine, if kind.uses_cursor() { RECORDS } else { "stamp" }) {
             return Ok(());
         }
         let state = || {
@@ -171,7 +181,7 @@ impl Use {
         };
         let (before, offset) = (state(), self.slot.draw("byte") as u64 % 24);
         let is_corrupt =
-            !matches!(kind, "advance_cursor" | "discard") && self.slot.one_in("bit", 8);
+            !matches!(kind, Method::AdvanceCursor | Method::Discard) && self.slot.one_in("bit", 8);
         let flip = || match is_corrupt {
             true => disk.flip_bit(&self.path("stamp"), offset, 0).map_err(|e| e.to_string()),
             false => Ok(()),
@@ -181,17 +191,17 @@ impl Use {
         let noted = before.2 + usize::from(before.1.is_some());
         let expected = match kind {
             _ if !has_succeeded => before,
-            "replace_cursor" => (true, Some(self.to.clone()), noted),
-            "advance_cursor" => (true, Some(self.to.clone()), before.2),
-            "drop_cursor" => (true, None, noted),
-            "discard" => (true, before.1, before.2 + 1),
-            "create" => before,
+            Method::ReplaceCursor => (true, Some(self.to.clone()), noted),
+            Method::AdvanceCursor => (true, Some(self.to.clone()), before.2),
+            Method::DropCursor => (true, None, noted),
+            Method::Discard => (true, before.1, before.2 + 1),
+            Method::Create => before,
             _ => (false, None, before.2),
         };
         let [found, expected] = [(has_succeeded, state()), (is_allowed && !is_corrupt, expected)];
         let is_excused = disk.is_blown() || machine.is_excused(world().now());
         ensure!(found == expected || is_excused, "{place} has {found:?} instead of {expected:?}");
-        if has_succeeded && kind.contains("cursor") {
+        if has_succeeded && kind.uses_cursor() {
             world().mark("cursor-changed");
         }
         Ok(())
@@ -204,25 +214,25 @@ impl Use {
         let old = stored.as_ref().map(|it| &it.cursor);
         let (claim, file) =
             (permit.as_ref().map(Permit::claim), old.map(|it| it.attachment.clone()));
-        let (is_allowed, result) = match slot.kind {
-            "create" => return Some((true, plane.create(copy).is_ok())),
-            "advance_cursor" => (
+        let (is_allowed, result) = match Method::of(slot) {
+            Method::Create => return Some((true, plane.create(copy).is_ok())),
+            Method::AdvanceCursor => (
                 old.is_some_and(|it| {
                     it.next <= to.next && *it == Cursor { next: it.next, ..to.clone() }
                 }),
                 plane.advance_cursor(copy, child, to),
             ),
-            "replace_cursor" => {
+            Method::ReplaceCursor => {
                 let seen = stored.as_ref().filter(|_| !slot.one_in("no file", 16));
                 let needed = Claim::Current { attachment: to.attachment.clone(), file };
                 let is_allowed = *claim? == needed && to.parent == copy.topic;
                 (is_allowed, plane.replace_cursor(permit?, view, copy, child, seen, to))
             }
-            "drop_cursor" => (
+            Method::DropCursor => (
                 claim == file.map(Claim::Gone).as_ref(),
                 plane.drop_cursor(permit?, view, copy, child),
             ),
-            "discard" => {
+            Method::Discard => {
                 let of = slot.pick("of", &[&self.topic, &self.topic, child, &to.attachment]);
                 let is_allowed = *claim? == Claim::Gone(of.clone()) && of.kind == child.kind;
                 let done = plane.discard(permit?, view, of, 2, b"records");
@@ -231,7 +241,9 @@ impl Use {
                     done.is_ok_and(|it| (it.topic(), it.count()) == (of, 2)),
                 ));
             }
-            "trash" => (matches!(claim?, Claim::CopyGone(_)), plane.trash(permit?, view).map(drop)),
+            Method::Trash => {
+                (matches!(claim?, Claim::CopyGone(_)), plane.trash(permit?, view).map(drop))
+            }
             _ => {
                 let has = length(machine, &Place::of(copy).dir()).unwrap_or(u64::MAX);
                 let is_allowed =

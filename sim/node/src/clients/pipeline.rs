@@ -197,6 +197,7 @@ impl Ask {
             ensure!(self.may_be_invalid(request), "a valid request is rejected");
             return Ok(());
         }
+        result.iter().for_each(|_| request.succeeded());
         let is_recent =
             matches!(self, Self::Write(..)) || request.level == Consistency::Linearizable;
         let oldest = if is_recent { request.oldest() } else { request.applied };

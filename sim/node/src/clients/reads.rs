@@ -17,8 +17,13 @@ use holdfast_sim::generator::Draw;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+methods! {
+    Get "get" 3,
+    ListKeys "list_keys" 2,
+}
+
 pub(super) const FAMILY: Family = Family {
-    methods: &[("get", 3), ("list_keys", 2)],
+    methods: Method::ALL,
     period: 35 * MILLISECOND,
     call: |world, slot| Box::pin(call(world, slot)),
 };
@@ -117,9 +122,9 @@ pub(super) fn may_be_invalid(request: &Request, key: &[u8]) -> bool {
 
 async fn call(world: Rc<World>, slot: Slot) {
     let request = draw(&world, &slot);
-    let verdict = match slot.kind {
-        "get" => get(&request, generate(&request, &slot, key)).await,
-        _ => list(&request, generate(&request, &slot, Listing::draw)).await,
+    let verdict = match Method::of(&slot) {
+        Method::Get => get(&request, generate(&request, &slot, key)).await,
+        Method::ListKeys => list(&request, generate(&request, &slot, Listing::draw)).await,
     };
     world.check("reads", verdict);
 }
@@ -141,6 +146,7 @@ async fn read<T: 'static>(
     }
     request.check_right(right, result.as_ref().map_or(request.applied, |it| it.1.applied), &result);
     let Ok((arrived, read)) = result else { return Ok(None) };
+    request.succeeded();
     is_fresh(request, request.level, arrived, (read.applied, read.age))?;
     Ok(Some((read.applied, read.value)))
 }

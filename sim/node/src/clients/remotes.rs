@@ -2,8 +2,7 @@
 
 use super::calls::{Call, Family, execute};
 use super::conditions::{
-    At, Conditions, draw_near, draw_text, is_name, is_text, judge, patched, rows_of, select, text,
-    timed,
+    At, Conditions, draw_near, draw_text, is_name, is_text, judge, patched, select, text, timed,
 };
 use super::request::{Request, body, json, number};
 use super::topics::NAMES;
@@ -16,6 +15,18 @@ use holdfast_service::{Consistency, Context, Need, Service};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+methods! {
+    ListRemotes "list_remotes" 3,
+    RemoteCredential "remote_credential" 2,
+    CreateRemote "create_remote" 3,
+    ChangeRemote "change_remote" 4,
+    RemoveRemote "remove_remote" 1,
+    Reseal "reseal" 1,
+    AttachFeed "attach_feed" 6,
+    ChangeFeed "change_feed" 5,
+    DetachFeed "detach_feed" 1,
+}
 
 pub(super) const FAMILY: Family = Family {
     methods: Remote::METHODS,
@@ -100,7 +111,7 @@ impl Registry {
 
 #[derive(Clone, Debug)]
 struct Remote {
-    method: &'static str,
+    method: Method,
     /// A remote and a topic on it.
     target: (String, String),
     level: Consistency,
@@ -111,10 +122,10 @@ struct Remote {
 async fn call(world: Rc<World>, slot: Slot) {
     let mut request = Request::draw(&world, &slot, Need::Current);
     let mut call = Remote::draw(&request, &slot);
-    let fills = slot.is_large && call.method == "attach_feed" && slot.one_in("fills", 2);
+    let fills = slot.is_large && call.method == Method::AttachFeed && slot.one_in("fills", 2);
     for number in 0..=if fills { FEEDS_PER_PARENT } else { slot.pick("repeats", &[0, 0, 1]) } {
         match execute(request.clone(), call.clone()).await {
-            Ok(_) if call.method == "change_feed" => world.mark("feed-changed"),
+            Ok(_) if call.method == Method::ChangeFeed => world.mark("feed-changed"),
             Ok(response) if response["resealed"].as_u64() > Some(0) => world.mark("resealed"),
             Ok(_) if world.is_turbulent() => {}
             _ => return,
@@ -140,17 +151,7 @@ fn draw_remote(slot: &Slot) -> Value {
 }
 
 impl Call for Remote {
-    const METHODS: &[(&str, u64)] = &[
-        ("list_remotes", 3),
-        ("remote_credential", 2),
-        ("create_remote", 3),
-        ("change_remote", 4),
-        ("remove_remote", 1),
-        ("reseal", 1),
-        ("attach_feed", 6),
-        ("change_feed", 5),
-        ("detach_feed", 1),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let log = &request.world.ledger.borrow().metadata;
@@ -160,14 +161,14 @@ impl Call for Remote {
             draw_text(slot, "topic", &["copy", "copy", "mirror"], 249),
         );
         // Most calls find what they need, or create it instead.
-        let method = match slot.kind {
-            kind if kind == "list_remotes" || slot.one_in("unprepared", 4) => kind,
-            "change_feed" | "detach_feed" if !feeds.is_empty() => {
+        let method = match Method::of(slot) {
+            kind if kind == Method::ListRemotes || slot.one_in("unprepared", 4) => kind,
+            Method::ChangeFeed | Method::DetachFeed if !feeds.is_empty() => {
                 target = slot.pick("feed", &Vec::from_iter(feeds.keys())).clone();
-                slot.kind
+                Method::of(slot)
             }
-            _ if !remotes.contains_key(&target.0) => "create_remote",
-            "change_feed" | "detach_feed" => "attach_feed",
+            _ if !remotes.contains_key(&target.0) => Method::CreateRemote,
+            Method::ChangeFeed | Method::DetachFeed => Method::AttachFeed,
             kind => kind,
         };
         let [old, feed] =
@@ -181,12 +182,12 @@ impl Call for Remote {
         });
         let fields = Value::from_iter(fields);
         let body = match method {
-            "create_remote" if old.is_null() => draw_remote(slot),
-            "create_remote" => patched(&select(old, "url user credential note"), &fields),
-            "change_remote" => {
+            Method::CreateRemote if old.is_null() => draw_remote(slot),
+            Method::CreateRemote => patched(&select(old, "url user credential note"), &fields),
+            Method::ChangeRemote => {
                 patched(&fields, &json!({ "version": maybe("version", number(old, "version")) }))
             }
-            "attach_feed" => {
+            Method::AttachFeed => {
                 let mut names = Vec::from_iter(
                     NAMES.iter().copied().filter(|it| log.latest().topic(it).is_some()),
                 );
@@ -200,7 +201,7 @@ impl Call for Remote {
                 let tails = slot.one_in("tails", 2).then(|| Vec::from_iter(tails));
                 json!({ "parent": parent, "parent_incarnation": maybe("pinned", incarnation), "tails": tails })
             }
-            "change_feed" => {
+            Method::ChangeFeed => {
                 let skipped = (0..4).filter(|it| slot.one_in(&format!("skips {it}"), 2 << it));
                 json!({
                     "attachment": draw_near(slot, "condition", number(feed, "attachment")),
@@ -208,33 +209,45 @@ impl Call for Remote {
                     "skip_to": BTreeMap::from_iter(skipped.map(|it| (it, offset(it)))),
                 })
             }
-            "detach_feed" => json!({ "attachment": maybe("pinned", number(feed, "attachment")) }),
+            Method::DetachFeed => {
+                json!({ "attachment": maybe("pinned", number(feed, "attachment")) })
+            }
             _ => json!({ "force": slot.one_in("force", 2) }),
         };
         Self { method, target, level: request.level, body }
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(self.method.name())
+    }
+
     fn need(&self) -> Need {
-        let reads = matches!(self.method, "list_remotes" | "remote_credential");
+        let reads = matches!(self.method, Method::ListRemotes | Method::RemoteCredential);
         if reads { Need::Read } else { Need::Current }
     }
 
     fn right(&self, _: &Request) -> Right {
-        if self.method == "list_remotes" { Right::Cluster } else { Right::Operate }
+        if self.method == Method::ListRemotes { Right::Cluster } else { Right::Operate }
     }
 
     async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
         let (cx, name, it) = (&cx, self.target.0.clone(), self.body);
         Ok(match self.method {
-            "list_remotes" => timed(service.list_remotes(cx, self.level)).await?,
-            "remote_credential" => timed(service.remote_credential(cx, name, self.level)).await?,
-            "create_remote" => json(&service.create_remote(cx, name, body(it)).await?),
-            "change_remote" => json(&service.change_remote(cx, name, body(it)).await?),
-            "remove_remote" => json(&service.remove_remote(cx, name, it["force"] == true).await?),
-            "reseal" => json(&service.reseal(cx).await?),
-            "attach_feed" => json(&service.attach_feed(cx, self.target, body(it)).await?),
-            "change_feed" => json(&service.change_feed(cx, self.target, body(it)).await?),
-            _ => json(&service.detach_feed(cx, self.target, it["attachment"].as_u64()).await?),
+            Method::ListRemotes => timed(service.list_remotes(cx, self.level)).await?,
+            Method::RemoteCredential => {
+                timed(service.remote_credential(cx, name, self.level)).await?
+            }
+            Method::CreateRemote => json(&service.create_remote(cx, name, body(it)).await?),
+            Method::ChangeRemote => json(&service.change_remote(cx, name, body(it)).await?),
+            Method::RemoveRemote => {
+                json(&service.remove_remote(cx, name, it["force"] == true).await?)
+            }
+            Method::Reseal => json(&service.reseal(cx).await?),
+            Method::AttachFeed => json(&service.attach_feed(cx, self.target, body(it)).await?),
+            Method::ChangeFeed => json(&service.change_feed(cx, self.target, body(it)).await?),
+            Method::DetachFeed => {
+                json(&service.detach_feed(cx, self.target, it["attachment"].as_u64()).await?)
+            }
         })
     }
 
@@ -282,22 +295,22 @@ impl Remote {
             |other| other != name && address(&remotes[other]["url"]) == address(&new["url"]);
         let is_fed = |topic: &str| feeds.keys().any(|it| it.1 == topic && is_alias(&it.0));
         let own = Vec::from_iter(feeds.keys().filter(|it| it.0 == *name));
-        let table = [
-            ("remote_credential change_remote remove_remote", "remote_not_found", old.is_null()),
-            ("attach_feed change_feed detach_feed", "remote_not_found", old.is_null()),
-            ("remote_credential create_remote reseal", "no_key", keys.is_empty()),
-            ("change_remote", "no_key", seals && keys.is_empty()),
-            ("remote_credential", "sealed", !opens(old)),
-            ("reseal", "sealed", !remotes.values().all(opens)),
-            ("create_remote", "invalid_argument", is_bad(name, 64)),
-            ("create_remote change_remote", "invalid_argument", !is_valid),
-            ("create_remote", "remote_exists", !old.is_null() && (new != *old || !opens(old))),
-            ("change_remote", "wrong_version", self.misses(at, "version", &old["version"])),
-            ("change_remote", "already_attached", own.iter().any(|it| is_fed(&it.1))),
-            ("attach_feed", "already_attached", is_fed(topic)),
-            ("remove_remote", "remote_in_use", !own.is_empty() && self.body["force"] == false),
-        ];
-        [rows_of(self.method, &table), self.reasons_of_feed(at, &feeds)].concat()
+        let table = conditions! { self.method;
+            RemoteCredential | ChangeRemote | RemoveRemote => "remote_not_found" if old.is_null(),
+            AttachFeed | ChangeFeed | DetachFeed => "remote_not_found" if old.is_null(),
+            RemoteCredential | CreateRemote | Reseal => "no_key" if keys.is_empty(),
+            ChangeRemote => "no_key" if seals && keys.is_empty(),
+            RemoteCredential => "sealed" if !opens(old),
+            Reseal => "sealed" if !remotes.values().all(opens),
+            CreateRemote => "invalid_argument" if is_bad(name, 64),
+            CreateRemote | ChangeRemote => "invalid_argument" if !is_valid,
+            CreateRemote => "remote_exists" if !old.is_null() && (new != *old || !opens(old)),
+            ChangeRemote => "wrong_version" if self.misses(at, "version", &old["version"]),
+            ChangeRemote => "already_attached" if own.iter().any(|it| is_fed(&it.1)),
+            AttachFeed => "already_attached" if is_fed(topic),
+            RemoveRemote => "remote_in_use" if !own.is_empty() && self.body["force"] == false,
+        };
+        [table, self.reasons_of_feed(at, &feeds)].concat()
     }
 
     fn reasons_of_feed(&self, at: At<'_>, feeds: &BTreeMap<(String, String), Value>) -> Conditions {
@@ -312,19 +325,18 @@ impl Remote {
         let rewinds = offsets.iter().any(|(of, to)| *to < number(&old["from"], &of.to_string()));
         let is_replaced = self.misses(at, "parent_incarnation", &incarnation.into())
             || self.misses(at, "attachment", &old["attachment"]);
-        let table = [
-            ("attach_feed", "invalid_argument", is_bad(name, 249) || is_bad(&self.target.1, 249)),
-            ("attach_feed", "invalid_argument", miscounts),
-            ("attach_feed", "topic_not_found", count == 0),
-            ("attach_feed", "retention_too_short", retention.is_some_and(|ms| ms < 86_400_000)),
-            ("attach_feed", "already_attached", !old.is_null() && !is_same),
-            ("attach_feed", "too_many", old.is_null() && is_full),
-            ("attach_feed change_feed detach_feed", "wrong_incarnation", is_replaced),
-            ("change_feed detach_feed", "feed_not_found", old.is_null()),
-            ("change_feed", "invalid_argument", offsets.keys().any(|it| *it >= count)),
-            ("change_feed", "skipped_further", rewinds),
-        ];
-        rows_of(self.method, &table)
+        conditions! { self.method;
+            AttachFeed => "invalid_argument" if is_bad(name, 249) || is_bad(&self.target.1, 249),
+            AttachFeed => "invalid_argument" if miscounts,
+            AttachFeed => "topic_not_found" if count == 0,
+            AttachFeed => "retention_too_short" if retention.is_some_and(|ms| ms < 86_400_000),
+            AttachFeed => "already_attached" if !old.is_null() && !is_same,
+            AttachFeed => "too_many" if old.is_null() && is_full,
+            AttachFeed | ChangeFeed | DetachFeed => "wrong_incarnation" if is_replaced,
+            ChangeFeed | DetachFeed => "feed_not_found" if old.is_null(),
+            ChangeFeed => "invalid_argument" if offsets.keys().any(|it| *it >= count),
+            ChangeFeed => "skipped_further" if rewinds,
+        }
     }
 
     /// True if the call requires another value than the `current` one, which its error must then report.
@@ -339,7 +351,7 @@ impl Remote {
         if self.need() == Need::Read {
             return at.allows(self.right(at.request))
                 && match self.method {
-                    "list_remotes" => before.is_listed(at, keys, response),
+                    Method::ListRemotes => before.is_listed(at, keys, response),
                     _ => {
                         *response
                             == select(
@@ -370,24 +382,24 @@ impl Remote {
         let ((name, topic), body) = (&self.target, &self.body);
         let written = |seals: bool| json!({ "version": at.index, "key": key.filter(|_| seals) });
         match self.method {
-            "create_remote" | "change_remote" => {
+            Method::CreateRemote | Method::ChangeRemote => {
                 let old = remotes.entry(name.clone()).or_default();
                 let (new, seals) = (patched(old, body), body["credential"].is_string());
-                let changed = new != *old || seals && self.method == "change_remote";
+                let changed = new != *old || seals && self.method == Method::ChangeRemote;
                 *old = if changed { patched(&new, &written(seals)) } else { new };
                 json!({ "name": name, "changed": changed })
             }
-            "remove_remote" => {
+            Method::RemoveRemote => {
                 feeds.retain(|(remote, _), _| remote != name);
                 json!({ "name": name, "changed": remotes.remove(name).is_some() })
             }
-            "reseal" => {
+            Method::Reseal => {
                 let mut stale =
                     Vec::from_iter(remotes.values_mut().filter(|it| it.get("key") != key));
                 stale.iter_mut().for_each(|it| **it = patched(it, &written(true)));
                 json!({ "resealed": stale.len() })
             }
-            "attach_feed" => {
+            Method::AttachFeed => {
                 let parent = at.log.model(at.index).topic(text(&body["parent"]));
                 let feed = feeds.entry(self.target.clone()).or_insert(json!({
                     "remote": name, "topic": topic, "attachment": at.index, "paused": false, "from": self.starts(),
@@ -395,7 +407,7 @@ impl Remote {
                 }));
                 json!([feed["attachment"] == at.index, select(feed, "attachment")])
             }
-            "change_feed" => {
+            Method::ChangeFeed => {
                 let feed = feeds.entry(self.target.clone()).or_default();
                 let from = patched(&feed["from"], &self.starts());
                 *feed = patched(feed, &json!({ "paused": body["paused"], "from": from }));

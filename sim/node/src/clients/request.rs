@@ -1,5 +1,6 @@
 //! Carries a request to a node's service, as a protocol would.
 
+use crate::check::quorum::truth;
 use crate::check::rights::{Caller, Claim, Right, WRITE_GRACE, has_administrator};
 use crate::check::{availability, ensure};
 use crate::slots::{Slot, pick};
@@ -103,6 +104,8 @@ pub(crate) async fn credentials(node: &Node, caller: &Caller) -> Credentials {
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) world: Rc<World>,
+    /// The method of the slot from which it was drawn.
+    pub(crate) method: Option<&'static str>,
     pub(crate) machine: usize,
     pub(crate) caller: Caller,
     pub(crate) need: Need,
@@ -129,6 +132,7 @@ impl Request {
     pub(crate) fn by_owner(world: &Rc<World>, machine: usize, need: Need) -> Self {
         Self {
             world: Rc::clone(world),
+            method: None,
             machine,
             caller: Caller::Owner,
             need,
@@ -149,12 +153,16 @@ impl Request {
     /// sixth to a node that believes that it leads.
     pub(crate) fn draw(world: &Rc<World>, slot: &Slot, need: Need) -> Self {
         let enabled: Vec<_> = world.machines.iter().filter(|it| it.is_enabled.get()).collect();
-        let mut callers = vec![Caller::Owner; 3];
+        if slot.is_plain {
+            let machine = slot.aim.or(truth(world).groups[0].leader()).unwrap_or(0);
+            return Self { method: Some(slot.kind), ..Self::by_owner(world, machine, need) };
+        }
+        let mut callers = vec![Caller::Owner; 4];
         callers.push(slot.pick(
             "stranger",
             &[Caller::Anonymous, Caller::Anonymous, Caller::Member, Caller::Forger],
         ));
-        callers.extend(world.tokens.borrow().iter().rev().take(4).cloned().map(Caller::Token));
+        callers.extend(super::access::callers(world, slot));
         let running = enabled.iter().copied().filter(|it| it.node().is_some());
         let aimed = match slot.machine {
             0..20 => running.min_by_key(|it| (it.applied() + it.applied_in_streams(), !it.lags())),
@@ -163,13 +171,15 @@ impl Request {
         };
         let machine = slot.aim.unwrap_or(aimed.unwrap_or(pick(&enabled, slot.machine)).number);
         Self {
+            method: Some(slot.kind),
             caller: slot.pick("caller", &callers),
             level: match slot.draw("level") % 5 {
                 0 | 1 => Consistency::Linearizable,
                 2 => Consistency::Local,
                 _ => Consistency::MaxAgeMs(slot.pick("maximum age", &[0, 1, 40, 300, 2_000])),
             },
-            timeout_ms: slot.pick("timeout", &[2_000, 2_000, 2_000, 900, 400, 400, 60, 3]),
+            timeout_ms: slot
+                .pick("timeout", &[2_000, 2_000, 2_000, 2_000, 2_000, 900, 900, 400, 60, 3]),
             ..Self::by_owner(world, machine, need)
         }
     }
@@ -185,6 +195,24 @@ impl Request {
             .then(|| format!("k{}", self.world.executor.new_id()));
         let delay = slot.pick("duplicate", &[None, None, Some(0), Some(600 * MILLISECOND)]);
         Self { duplicate_after: delay.filter(|_| key.is_some()), key, ..self }
+    }
+
+    /// Counts a successful call for the report.
+    pub(crate) fn count(&self, method: &'static str) {
+        let caller = match self.caller {
+            Caller::Owner => "owner",
+            Caller::Anonymous | Caller::Forger => "anonymous",
+            Caller::Token(_) => "token",
+            Caller::Password(..) => "password",
+            Caller::Certificate(..) => "certificate",
+            Caller::Member => "member",
+        };
+        *self.world.calls.borrow_mut().entry((method, caller)).or_default() += 1;
+    }
+
+    /// The same for the method of its slot.
+    pub(crate) fn succeeded(&self) {
+        self.method.inspect(|method| self.count(method));
     }
 
     pub(crate) fn claim(&self, right: Right) -> Claim {
@@ -356,6 +384,11 @@ impl Request {
 
 fn is_same(first: Result<Value, Error>, second: Result<Value, Error>) -> Result<(), String> {
     let [first, second] = [first, second].map(|it| it.map_err(|error| error.code));
-    ensure!(first == second, "a request got {first:?}, but its duplicate got {second:?}");
+    // A request that found its schema in place has stored no response.
+    let existed = first.as_ref().is_ok_and(|it| it["existed"] == true);
+    ensure!(
+        first == second || existed,
+        "a request got {first:?}, but its duplicate got {second:?}"
+    );
     Ok(())
 }

@@ -7,6 +7,7 @@ use super::oracle::{self, INVALID, Outcome, rejection, require};
 use super::request::{Request, json, number};
 use crate::check::ledger::Log;
 use crate::check::rights::{Level, Right};
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::world;
 use bytes::Bytes;
@@ -19,7 +20,16 @@ use holdfast_service::{Context, Need, Service};
 use holdfast_sim::model::is_name;
 use serde_json::{Value, json};
 
-/// The first keeps all of its events, which fit on one page. In a run with large requests, the second outgrows a page.
+methods! {
+    Append "append" 12,
+    Acknowledge "acknowledge" 5,
+    ForgetConsumer "forget_consumer" 2,
+    CreateStream "create_stream" 1,
+    AlterStream "alter_stream" 2,
+    DeleteStream "delete_stream" 2,
+}
+
+/// The first keeps all of its events, which fit on one page. In some runs, the second outgrows a page.
 pub(crate) const NAMES: [&str; 3] = ["log", "brief", "churn"];
 
 #[derive(Clone, Debug)]
@@ -44,34 +54,29 @@ pub(super) fn right(level: Level, name: &str, consumer: Option<&str>) -> Right {
 }
 
 impl Call for Write {
-    const METHODS: &[(&str, u64)] = &[
-        ("append", 12),
-        ("acknowledge", 5),
-        ("forget_consumer", 2),
-        ("create_stream", 1),
-        ("alter_stream", 2),
-        ("delete_stream", 2),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let log = &request.world.ledger.borrow().streams;
         let (version, bytes) =
             log.latest().streams().get(NAMES[1]).map_or((0, 0), |it| (it.version, it.bytes()));
-        let fills = slot.is_large && version <= 1_100 && !slot.one_in("fills", 3);
+        let setup = &request.world.setup;
+        let is_long = slot.is_large || setup.has(Feature::Streams) && setup.turn.is_multiple_of(2);
+        let fills = is_long && version <= 1_100 && slot.one_in("fills", 2);
         slot.generate(log, &NAMES, |draw| {
             let name = if fills { NAMES[1].to_owned() } else { draw.name() };
-            let is_kept = NAMES[..=usize::from(slot.is_large)].contains(&name.as_str());
+            let is_kept = NAMES[..=usize::from(is_long)].contains(&name.as_str());
             let is_missing = is_name(&name) && !log.latest().streams().contains_key(&name);
-            let creates =
-                slot.kind == "create_stream" || is_missing && !slot.one_in("stays missing", 4);
-            let kind = match slot.kind {
+            let creates = Method::of(slot) == Method::CreateStream
+                || is_missing && !slot.one_in("stays missing", 4);
+            let kind = match Method::of(slot) {
                 _ if creates => 12,
                 _ if fills => 0,
-                "acknowledge" => 8,
-                "alter_stream" => 12,
-                "forget_consumer" => 14,
-                "delete_stream" if !is_kept => 15,
-                _ => 0,
+                Method::Acknowledge => 8,
+                Method::AlterStream => 12,
+                Method::ForgetConsumer => 14,
+                Method::DeleteStream if !is_kept => 15,
+                Method::Append | Method::CreateStream | Method::DeleteStream => 0,
             };
             let mut operation = draw.stream_operation(&name, Some(kind));
             match &mut operation {
@@ -97,6 +102,18 @@ impl Call for Write {
                 ..Self::new(request, name, operation)
             }
         })
+    }
+
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        let method = match self.operation {
+            Alter(_) if self.creates => Method::CreateStream,
+            Alter(_) => Method::AlterStream,
+            Delete => Method::DeleteStream,
+            Forget { .. } => Method::ForgetConsumer,
+            Acknowledge { .. } => Method::Acknowledge,
+            StreamOperation::Append(_) => Method::Append,
+        };
+        Some(method.name())
     }
 
     fn need(&self) -> Need {
@@ -176,7 +193,7 @@ impl Call for Write {
 fn filling(bytes: u64, slot: &Slot) -> Append {
     let large = |byte, length| Bytes::from(vec![byte; length]);
     let mut events = vec![Bytes::from_static(b"e"); 128];
-    if bytes < 700 << 10 {
+    if slot.is_large && bytes < 700 << 10 {
         events = vec![large(1, 16 << 10); 15];
         events.extend([large(slot.pick("byte", b"\"\\\xff"), 15 << 10), large(b'e', 1)]);
     }

@@ -11,13 +11,15 @@ use crate::check::ledger::Log;
 use crate::check::placement::drains;
 use crate::check::rights::{Caller, Level, Right};
 use crate::slots::Slot;
-use crate::world::{MILLISECOND, World, sleep, world};
+use crate::world::{MILLISECOND, World, world};
 use holdfast_env::clock;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{AttachChild, DetachChild};
-use holdfast_fsm::policy::PolicyChange;
-use holdfast_fsm::topics::{AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner};
+use holdfast_fsm::policy::{Compatibility, PolicyChange};
+use holdfast_fsm::topics::{
+    AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner,
+};
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
 use holdfast_node::error::Error;
@@ -29,32 +31,24 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
+methods! {
+    CreateTopic "create_topic" 3,
+    AlterTopic "alter_topic" 8,
+    DeleteTopic "delete_topic" 3,
+    AddSchema "add_schema" 6,
+    Attach "attach" 5,
+    Detach "detach" 2,
+}
+
 /// Brokers write records only to the topics that start with `data`.
 pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
 /// Each of these schemas accepts more documents than the previous one.
-pub(super) const SCHEMAS: [&str; 3] = [r#"{"type":"integer"}"#, r#"{"type":"number"}"#, "true"];
+const SCHEMAS: [&str; 3] = [r#"{"type":"integer"}"#, r#"{"type":"number"}"#, "true"];
 const USERS: &str = "access/users/";
+const INCOMPATIBLE: &str = "incompatible_schema";
 const DAY_MS: u64 = 86_400_000;
 
-pub(super) const FAMILY: Family =
-    Family { call: |world, slot| Box::pin(call(world, slot)), ..WRITES };
-const WRITES: Family = Family::of::<Write>(55 * MILLISECOND);
-
-/// Some calls wait for a change of the users, and then go to the node that lags most.
-async fn call(world: Rc<World>, mut slot: Slot) {
-    let end = || world.ledger.borrow().metadata.end();
-    let waits = world.setup.has_users && slot.one_in("follows", 3);
-    for _ in (0..if waits { 100 } else { 0 }).take_while(|_| world.is_turbulent()) {
-        let seen = end();
-        sleep(3 * MILLISECOND).await;
-        if changed_user(&world.ledger.borrow().metadata, seen).is_some() {
-            let running = world.machines.iter().filter(|it| it.node().is_some());
-            slot.aim = running.min_by_key(|it| (it.applied(), !it.lags())).map(|it| it.number);
-            break;
-        }
-    }
-    (WRITES.call)(world, slot).await;
-}
+pub(super) const FAMILY: Family = Family::of::<Write>(55 * MILLISECOND);
 
 /// A user that was added or removed after this index.
 fn changed_user(log: &Log, since: u64) -> Option<&str> {
@@ -67,22 +61,24 @@ fn changed_user(log: &Log, since: u64) -> Option<&str> {
 pub(crate) async fn any_call(world: &Rc<World>, slot: Slot) {
     let (reads, exports) = (Family::of::<Query>(0), Family::of::<Export>(0));
     let questions = Family::of::<Question>(0);
-    let families = [WRITES, WRITES, WRITES, WRITES, reads, reads, questions, exports];
+    let families = [FAMILY, FAMILY, FAMILY, FAMILY, reads, reads, questions, exports];
     slot.pick("family", &families).any(world, slot).await;
 }
 
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
 pub(super) struct Write {
-    method: &'static str,
+    method: Method,
     name: String,
     /// The incarnation of the topic, or of the link that is to end.
     pinned: Option<u64>,
     link: Option<Link>,
     conditions: Preconditions,
     owners_within_ms: Option<u64>,
-    /// The body does not decode. A schema never does, because a real thread would compile it.
+    /// The body does not decode.
     is_garbled: bool,
+    /// A position in [`SCHEMAS`].
+    schema: usize,
     change: TopicChange,
     policy: PolicyChange,
 }
@@ -96,14 +92,7 @@ struct Link {
 }
 
 impl Call for Write {
-    const METHODS: &[(&str, u64)] = &[
-        ("create_topic", 3),
-        ("alter_topic", 8),
-        ("delete_topic", 3),
-        ("add_schema", 1),
-        ("attach", 5),
-        ("detach", 2),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let log = &request.world.ledger.borrow().metadata;
@@ -126,7 +115,7 @@ impl Call for Write {
             _ => count.min(4),
         });
         // Otherwise few calls would meet all of their conditions.
-        if slot.one_in("unconditional", 3) {
+        if slot.is_plain || slot.one_in("unconditional", 3) {
             (write.pinned, write.conditions.matches, write.conditions.none_match) =
                 (None, None, None);
             write.link = write.link.map(|it| Link { parent_incarnation: None, tails: None, ..it });
@@ -134,26 +123,34 @@ impl Call for Write {
         write
     }
 
+    fn success(&self, _: &Value) -> Option<&'static str> {
+        Some(self.method.name())
+    }
+
     fn need(&self) -> Need {
-        if matches!(self.method, "attach" | "detach") { Need::Current } else { Need::Recent }
+        if matches!(self.method, Method::Attach | Method::Detach) {
+            Need::Current
+        } else {
+            Need::Recent
+        }
     }
 
     fn right(&self, request: &Request) -> Right {
         let (name, end) = (&self.name, request.world.ledger.borrow().metadata.end());
         match self.method {
-            _ if self.link.is_some() || self.method == "detach" => Right::Operate,
-            "create_topic" if self.owner().is_some() => Right::topic(Level::Admin, name),
-            "create_topic" => Right::topic(Level::Write, name),
-            "alter_topic" | "add_schema" if !is_name(name) => oracle::everybody(),
-            "add_schema" => Right::whole_topic(Level::Write, name, request.floor..=end),
+            _ if self.link.is_some() || self.method == Method::Detach => Right::Operate,
+            Method::CreateTopic if self.owner().is_some() => Right::topic(Level::Admin, name),
+            Method::CreateTopic => Right::topic(Level::Write, name),
+            Method::AlterTopic | Method::AddSchema if !is_name(name) => oracle::everybody(),
+            Method::AddSchema => Right::whole_topic(Level::Write, name, request.floor..=end),
             _ => Right::whole_topic(Level::Admin, name, request.floor..=end),
         }
     }
 
     fn final_rejections(&self) -> Option<&'static [&'static str]> {
         match self.method {
-            "attach" | "detach" => None,
-            "delete_topic" => Some(&["topic_not_found", "wrong_incarnation"]),
+            Method::Attach | Method::Detach => None,
+            Method::DeleteTopic => Some(&["topic_not_found", "wrong_incarnation"]),
             _ => Some(&[]),
         }
     }
@@ -162,7 +159,7 @@ impl Call for Write {
         let (fields, name, conditions) = (self.body(), self.name.clone(), &self.conditions);
         let (encoded, incarnation) = (fields.to_string().into_bytes(), self.pinned);
         Ok(match self.method {
-            "create_topic" => {
+            Method::CreateTopic => {
                 let (begun, within) = (clock::instant(), self.owners_within_ms);
                 let mut created = service.create_topic(&cx, body(fields), &encoded, within).await?;
                 let has_waited = Some(clock::since(begun).as_millis()) >= within.map(u128::from);
@@ -171,15 +168,29 @@ impl Call for Write {
                 created.owners = None;
                 json(&created)
             }
-            "alter_topic" => {
+            Method::AlterTopic => {
                 let body =
                     serde_json::from_value(fields).map_err(|e| Error::invalid(e.to_string()));
                 json(&service.alter_topic(&cx, name, conditions, body, &encoded).await?)
             }
-            "add_schema" => json(&service.add_schema(&cx, name, conditions, "{".into()).await?),
-            "attach" => json(&service.attach(&cx, name, body(fields)).await?),
-            "detach" => json(&service.detach(&cx, name, incarnation).await?),
-            _ => json(&service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?),
+            Method::AddSchema => {
+                let document = if self.is_garbled { "{" } else { SCHEMAS[self.schema] };
+                match service.add_schema(&cx, name, conditions, document.into()).await {
+                    // The details depend on which topics the caller may read.
+                    Err(it) if it.code == INCOMPATIBLE => {
+                        return Err(Error::new(it.kind, it.code, it.message));
+                    }
+                    Ok(it) if it.existed => {
+                        json!({ "existed": true, "added": it.index, "schema": it.schema })
+                    }
+                    other => json(&other?),
+                }
+            }
+            Method::Attach => json(&service.attach(&cx, name, body(fields)).await?),
+            Method::Detach => json(&service.detach(&cx, name, incarnation).await?),
+            Method::DeleteTopic => {
+                json(&service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?)
+            }
         })
     }
 
@@ -187,24 +198,28 @@ impl Call for Write {
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
         let states = &oracle::states(log, request.floor, result);
         // An existing link decides whether schemas are compared, but is not reported as a change.
-        let relinks =
-            |at| self.method == "attach" && log.model(at).links() != log.model(at - 1).links();
+        let relinks = |at| {
+            self.method == Method::Attach && log.model(at).links() != log.model(at - 1).links()
+        };
         let reads = (request.floor..=log.end())
             .filter(|at| *at == request.floor || !log.changes(*at).is_empty() || relinks(*at));
         let pairs = reads.flat_map(|read| states.iter().map(move |at| (read, *at)));
         let outcome = |(read, at)| match self.method {
-            "create_topic" => self.create(request, log, read, at),
-            "alter_topic" | "add_schema" => self.alter(log, read, at),
-            "attach" => self.attach(log, read, at, result.is_ok()),
-            _ => self.remove(request, log, read, at),
+            Method::CreateTopic => self.create(request, log, read, at),
+            Method::AlterTopic => self.alter(log, read, at),
+            Method::AddSchema => {
+                self.add_schema(log, at, oracle::fields(result)["existed"] == true)
+            }
+            Method::Attach => self.attach(log, read, at, result.is_ok()),
+            Method::DeleteTopic | Method::Detach => self.remove(request, log, read, at),
         };
         oracle::explain(result.as_ref(), &mut pairs.map(outcome))?;
         let Ok(response) = result else { return Ok(()) };
         world.mark(if self.link.is_some() { "link-attached" } else { "topic-changed" });
         // Only the owner of the version that is altered, or of the incarnation that is deleted, needs no role.
         let first = match self.method {
-            "alter_topic" => states[0],
-            "delete_topic" => number(response, "incarnation").max(request.floor),
+            Method::AlterTopic => states[0],
+            Method::DeleteTopic => number(response, "incarnation").max(request.floor),
             _ if self.link.is_none() => return Ok(()),
             _ => return request.claim(Right::Operate).since(world, log, request.floor),
         };
@@ -224,24 +239,27 @@ pub(super) fn existing(model: &Model, name: &str) -> Result<WholeTopic, Rejectio
     model.topic(name).ok_or_else(|| rejection("topic_not_found"))
 }
 
-/// If either topic of a new link requires compatibility, the child's schema must include the parent's.
+/// The position of a topic's latest schema in [`SCHEMAS`].
+fn width(model: &Model, name: &str) -> Option<usize> {
+    let latest = model.schemas(name).pop()?;
+    SCHEMAS.iter().position(|it| latest.document == it)
+}
+
+/// If a parent or its child requires compatibility, the child's schema must include the parent's.
+fn is_compatible(
+    model: &Model,
+    pair: [&String; 2],
+    width: impl Fn(&String) -> Option<usize>,
+) -> bool {
+    let [Some(parent), Some(child)] = pair.map(width) else { return true };
+    parent <= child || !pair.iter().any(|it| model.policy(it).checks_schemas())
+}
+
 fn require_compatible(model: &Model, link: &AttachChild) -> Result<(), Rejection> {
-    let is_new = model.links().iter().all(|it| it.child.name != link.child);
-    let both = [&link.parent, &link.child];
-    let [Some(parent), Some(child)] = both.map(|it| model.schemas(it).pop()) else { return Ok(()) };
-    if !is_new || !both.iter().any(|it| model.policy(it).checks_schemas()) {
-        return Ok(());
-    }
-    let (keyword, path, verdict) =
-        match [parent, child].map(|of| SCHEMAS.iter().position(|it| of.document == it)) {
-            [Some(parent), Some(child)] if parent <= child => return Ok(()),
-            [Some(_), Some(_)] => ("type", "/type", "incompatible"),
-            _ => ("$schema", "", "unproven"),
-        };
-    Err((
-        "incompatible_schema".to_owned(),
-        json!({ "keyword": keyword, "path": path, "verdict": verdict }),
-    ))
+    let exists = model.links().iter().any(|it| it.child.name == link.child);
+    let fits = is_compatible(model, [&link.parent, &link.child], |it| width(model, it));
+    let details = json!({ "keyword": "type", "path": "/type", "verdict": "incompatible" });
+    require(exists || fits, INCOMPATIBLE).map_err(|(code, _)| (code, details))
 }
 
 impl Write {
@@ -250,12 +268,12 @@ impl Write {
         let name = draw.name();
         let creates =
             is_name(&name) && draw.model.topic(&name).is_none() && !slot.one_in("stays missing", 4);
-        let method = if creates { "create_topic" } else { slot.kind };
+        let method = if creates { Method::CreateTopic } else { Method::of(slot) };
         let AlterTopic { name, mut incarnation, version, mut change } = draw.alteration(name);
         if slot.one_in("no details", 3) {
             change = TopicChange { retention_ms: change.retention_ms, ..TopicChange::default() };
         }
-        if method == "create_topic" {
+        if method == Method::CreateTopic {
             change.partitions = Some(draw.partitions(2));
             change.labels.retain(|_, value| value.is_some());
         }
@@ -264,7 +282,7 @@ impl Write {
         }
         let mut new = draw.attachment(name.clone());
         match draw.model.links().into_iter().find(|it| it.child.name == name) {
-            Some(old) if method == "detach" => {
+            Some(old) if method == Method::Detach => {
                 incarnation = draw.near("link", old.stamp.incarnation)
             }
             Some(old) if !slot.one_in("another link", 3) => {
@@ -274,13 +292,18 @@ impl Write {
             }
             _ => {}
         }
-        let has_link = method == "attach" || method == "create_topic" && slot.one_in("child", 3);
+        let has_link =
+            method == Method::Attach || method == Method::CreateTopic && slot.one_in("child", 3);
         let link = has_link.then(|| Link {
             parent: new.parent,
             parent_incarnation: draw.maybe("pins-parent", 500, |_| new.parent_incarnation),
             delay_ms: new.delay_ms,
             tails: draw.maybe("with-tails", 600, |_| new.tails),
         });
+        if method == Method::AddSchema {
+            incarnation = draw.near("schema", draw.model.schemas(&name).len() as u64);
+        }
+        let version = if method == Method::AddSchema { incarnation } else { version };
         let tags = |draw: &mut Draw<'_>| {
             let ours = (draw.choices.chance("strong", 800), tag(incarnation, version));
             let these = draw.one_of("tags", &[vec![ours.clone()], vec![(true, tag(1, 1)), ours]]);
@@ -296,9 +319,13 @@ impl Write {
                 none_match: draw.maybe("unless", 120, tags),
             },
             owners_within_ms: slot.pick("owners", &[None, None, Some(0), Some(30), Some(400)]),
-            is_garbled: method == "add_schema" || slot.one_in("garbled", 16),
+            is_garbled: slot.one_in("garbled", 16),
+            schema: slot.draw("schema") % SCHEMAS.len(),
             change,
-            policy: draw.maybe("policy", 400, Draw::policy).unwrap_or_default(),
+            policy: draw
+                .maybe("policy", 400, Draw::policy)
+                .filter(|_| method != Method::AddSchema)
+                .unwrap_or_default(),
         }
     }
 
@@ -320,8 +347,12 @@ impl Write {
         ];
         let mut body = Value::from_iter(fields.into_iter().filter_map(|it| Some((it.0, it.1?))));
         match self.method {
-            "create_topic" => (body["name"], body["link"]) = (json(&self.name), json(&self.link)),
-            "attach" => (body, body["child_incarnation"]) = (json(&self.link), json(&self.pinned)),
+            Method::CreateTopic => {
+                (body["name"], body["link"]) = (json(&self.name), json(&self.link))
+            }
+            Method::Attach => {
+                (body, body["child_incarnation"]) = (json(&self.link), json(&self.pinned))
+            }
             _ if self.is_garbled => body["retention_ms"] = json!(-1),
             _ => {}
         }
@@ -396,17 +427,7 @@ impl Write {
             change != TopicChange::default() || self.policy != PolicyChange::default(),
             INVALID,
         )?;
-        let lists = |tags: &Tags, is_strong| match tags {
-            Tags::Any => true,
-            Tags::These(tags) => tags.contains(&(is_strong, tag(incarnation, version))),
-        };
-        if self.conditions.matches.as_ref().is_some_and(|it| !lists(it, true))
-            || self
-                .conditions
-                .none_match
-                .as_ref()
-                .is_some_and(|it| lists(it, true) || lists(it, false))
-        {
+        if !self.meets_conditions(&tag(incarnation, version)) {
             let current = json!({ "incarnation": incarnation, "version": version });
             return Err(("precondition_failed".to_owned(), current));
         }
@@ -416,10 +437,50 @@ impl Write {
         Ok(altered)
     }
 
+    fn meets_conditions(&self, tag: &str) -> bool {
+        let lists = |tags: &Tags, accepts_weak: bool| match tags {
+            Tags::Any => true,
+            Tags::These(tags) => tags.iter().any(|it| (it.0 || accepts_weak) && it.1 == tag),
+        };
+        self.conditions.matches.iter().all(|it| lists(it, false))
+            && !self.conditions.none_match.iter().any(|it| lists(it, true))
+    }
+
+    /// A new schema must be compatible with the latest ones in the state that its entry meets.
+    fn add_schema(&self, log: &Log, at: u64, existed: bool) -> Outcome {
+        let (model, name) = (log.model(at), self.name.clone());
+        let WholeTopic { topic, schemas, .. } = existing(model, &name)?;
+        require(!self.is_garbled, INVALID)?;
+        if !self.meets_conditions(&format!("\"{}\"", schemas.latest)) {
+            return Err(("wrong_version".to_owned(), json!({ "schema": schemas.latest })));
+        }
+        let (old, new) = (width(model, &name), Some(self.schema));
+        if let Some(it) = model.schemas(&name).pop().filter(|_| existed && old == new) {
+            return Ok(json!({ "existed": true, "added": it.added, "schema": it.version }));
+        }
+        let is_allowed = old.is_none()
+            || match model.policy(&name).compatibility {
+                Compatibility::None => true,
+                Compatibility::Backward => old <= new,
+                Compatibility::Forward => new <= old,
+                _ => old == new,
+            };
+        let links = model.links();
+        let mut pairs = links.iter().map(|it| [&it.parent.name, &it.child.name]);
+        let after = |it: &String| if *it == name { new } else { width(model, it) };
+        let fits = pairs.all(|pair| !pair.contains(&&name) || is_compatible(model, pair, after));
+        require(is_allowed && fits, INCOMPATIBLE)?;
+        let (incarnation, document) = (topic.stamp.incarnation, SCHEMAS[self.schema].into());
+        let add = TopicCommand::AddSchema(AddSchema { name, incarnation, document });
+        let mut added = self.apply(log, at, TopicOperation::Topic(add))?;
+        added["name"] = json(&self.name);
+        Ok(added)
+    }
+
     /// Deletes the topic, or ends its link.
     fn remove(&self, request: &Request, log: &Log, read: u64, at: u64) -> Outcome {
         let (name, mut incarnation) = (self.name.clone(), self.pinned);
-        if self.method == "detach" {
+        if self.method == Method::Detach {
             let command = Command::DetachChild(DetachChild { child: name, incarnation });
             let ended = &apply(log, at, "link", command.encode(None))?["incarnation"];
             return Ok(json!({ "attachment": ended, "child": self.name, "index": at + 1 }));

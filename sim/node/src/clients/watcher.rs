@@ -212,6 +212,7 @@ impl Watch {
         world.check("watch", self.check_start(node.history_id(), &chunks));
         self.granted = world.ledger.borrow().metadata.access_states(request.applied).collect();
         let (mut chunks, mut seen) = (Box::pin(chunks?), self.position.map(|it| it.index));
+        request.succeeded();
         // A confirmation lasts for one second.
         let mut confirmed = request.begun.saturating_sub(1_010 * MILLISECOND);
         loop {

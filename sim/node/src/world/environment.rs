@@ -7,7 +7,7 @@ use crate::{check, clients, nemesis};
 use holdfast_consensus::event::Event;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Entry, MemberId, Micros};
-use holdfast_env::{Connection, Pending, Request, Simulation};
+use holdfast_env::{Connection, Pending, Request, Simulation, Wait};
 use holdfast_log::MemDisk;
 use std::io;
 use std::net::SocketAddr;
@@ -92,6 +92,15 @@ impl Simulation for Environment {
         (Duration::from_micros(before), Duration::from_micros(after))
     }
 
+    fn delay(&self, wait: Wait) -> Option<Pending<()>> {
+        if world().setup.is_embedded && world().is_turbulent() {
+            let bits = on_machine(|machine, _| machine.random());
+            return (bits >> 60 == 0)
+                .then(|| Box::pin(sleep(bits % world().setup.election())) as _);
+        }
+        crate::waits::on_wait(&world(), wait)
+    }
+
     fn disk(&self, dir: &Path) -> (MemDisk, String) {
         assert!(dir.starts_with(DATA_DIR), "{} is outside the data directory", dir.display());
         (
@@ -101,6 +110,9 @@ impl Simulation for Environment {
     }
 
     fn file(&self, _: &Path) -> io::Result<Vec<u8>> {
+        if let Some((_, backup)) = &*world().embedded.backup.borrow() {
+            return Ok(backup.clone());
+        }
         on_machine(|machine, now| KeyFile::of(&world(), machine.number, now)).contents()
     }
 
@@ -131,6 +143,9 @@ impl Simulation for Environment {
 
     fn committed(&self, group: u64, entries: &[Entry]) {
         on_machine(|machine, _| machine.applying.set(group));
+        if world().setup.is_embedded {
+            return crate::embedded::on_commit(&world(), entries);
+        }
         check::ledger::record(&world(), group, entries);
     }
 }

@@ -4,12 +4,14 @@
 //! because tokio's `watch` channel wakes its receivers in a random order.
 
 use super::world;
+use crate::slots::Slot;
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -41,6 +43,8 @@ struct Process {
 
 struct Task {
     process: ProcessId,
+    /// The generated call during which it was started.
+    call: Option<Rc<Slot>>,
     waker: Waker,
     /// Absent while it is being polled.
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
@@ -68,6 +72,8 @@ impl Wake for TaskWaker {
 pub(crate) struct Executor {
     now: Cell<Micros>,
     current: Cell<ProcessId>,
+    task: Cell<u64>,
+    call: RefCell<Option<Rc<Slot>>>,
     next_id: Cell<u64>,
     processes: RefCell<Vec<Process>>,
     tasks: RefCell<BTreeMap<u64, Task>>,
@@ -85,6 +91,8 @@ impl Executor {
         Self {
             now: Cell::new(0),
             current: Cell::new(ProcessId::OUTSIDE),
+            task: Cell::new(0),
+            call: RefCell::default(),
             next_id: Cell::new(0),
             processes: RefCell::new(vec![Process { machine: None, state: State::Running }]),
             tasks: RefCell::default(),
@@ -115,7 +123,7 @@ impl Executor {
         self.hash.get()
     }
 
-    pub(super) fn trace(&self, value: u64) {
+    pub(crate) fn trace(&self, value: u64) {
         self.hash
             .set((self.hash.get() ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23));
     }
@@ -152,9 +160,16 @@ impl Executor {
         }
         let id = self.new_id();
         let waker = Waker::from(Arc::new(TaskWaker(id, self.woken.clone())));
-        self.tasks
-            .borrow_mut()
-            .insert(id, Task { process, waker, future: Some(future), is_woken: false });
+        self.tasks.borrow_mut().insert(
+            id,
+            Task {
+                process,
+                call: self.call.borrow().clone(),
+                waker,
+                future: Some(future),
+                is_woken: false,
+            },
+        );
         self.woken.lock().insert(id);
     }
 
@@ -186,6 +201,24 @@ impl Executor {
         result
     }
 
+    /// Runs `work` as a part of this call.
+    pub(crate) fn serve<T>(&self, call: Option<Rc<Slot>>, work: impl FnOnce() -> T) -> T {
+        let outer = self.call.replace(call);
+        let result = work();
+        self.call.replace(outer);
+        result
+    }
+
+    /// The call that the running task serves.
+    pub(crate) fn call(&self) -> Option<Slot> {
+        self.call.borrow().as_deref().copied()
+    }
+
+    /// The task that was polled last.
+    pub(crate) fn task(&self) -> u64 {
+        self.task.get()
+    }
+
     pub(super) fn wake_at(&self, key: (Micros, u64), waker: &Waker) {
         self.timers.borrow_mut().insert(key, waker.clone());
     }
@@ -198,7 +231,7 @@ impl Executor {
             return Err(format!("more than {TASKS_MAX} tasks exist at once"));
         }
         let Some(task) = tasks.get_mut(&id) else { return Ok(None) };
-        let (process, waker) = (task.process, task.waker.clone());
+        let (process, call, waker) = (task.process, task.call.clone(), task.waker.clone());
         if let State::Paused(woken) = &mut self.processes.borrow_mut()[process.0].state {
             woken.push(id);
             return Ok(None);
@@ -207,11 +240,11 @@ impl Executor {
         let Some(mut future) = task.future.take() else { return Ok(None) };
         drop(tasks);
         self.count_poll(id)?;
+        self.task.set(id);
         self.enter(process, || {
             // The panic hook reports a panic.
-            let poll = catch_unwind(AssertUnwindSafe(|| {
-                future.as_mut().poll(&mut Context::from_waker(&waker))
-            }));
+            let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
+            let poll = self.serve(call, || catch_unwind(AssertUnwindSafe(poll)));
             let mut tasks = self.tasks.borrow_mut();
             match (poll, tasks.get_mut(&id)) {
                 (Ok(Poll::Pending), Some(task)) => {

@@ -34,6 +34,8 @@ pub(crate) struct Machine {
     pub(super) process: Cell<Option<ProcessId>>,
     /// The last process that was asked to stop.
     pub(super) stopped: Cell<Option<ProcessId>>,
+    /// The last process that has stopped gracefully.
+    pub(crate) exited: Cell<Option<ProcessId>>,
     pub(super) node: RefCell<Option<Arc<Node>>>,
     /// The partitions of its broker.
     pub(crate) copies: RefCell<Option<Copies>>,
@@ -68,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) owner: RefCell<Option<Owner>>,
     /// Jobs of these kinds do not start before these times.
     pub(crate) stalls: RefCell<BTreeMap<&'static str, Micros>>,
+    /// The number of its tasks that are delayed at a wait.
+    pub(crate) delayed: Cell<u64>,
     pub(super) booted_at: Cell<Micros>,
     /// Microseconds of its clock in a true second.
     rate: u64,
@@ -89,6 +93,7 @@ impl Machine {
             disk: RefCell::default(),
             process: Cell::new(None),
             stopped: Cell::new(None),
+            exited: Cell::new(None),
             node: RefCell::default(),
             copies: RefCell::default(),
             is_enabled: Cell::new(number < setup.nodes),
@@ -108,6 +113,7 @@ impl Machine {
             has_power: Cell::new(true),
             owner: RefCell::default(),
             stalls: RefCell::default(),
+            delayed: Cell::new(0),
             booted_at: Cell::new(0),
             rate: MILLION - DRIFT_MAX + rng.between(0, 2 * DRIFT_MAX),
             wall_origin: WALL_ORIGIN - SKEW_MAX + rng.between(0, 2 * SKEW_MAX),
@@ -166,9 +172,10 @@ impl Machine {
         self.stopped.get() == self.process()
     }
 
-    /// True if some kind of its jobs stalls or lags.
+    /// True if some kind of its jobs stalls or lags, or a task is delayed.
     pub(crate) fn is_slow(&self, now: Micros) -> bool {
         self.lag.is_some_and(|(.., until)| now < until)
+            || self.delayed.get() > 0
             || self.stalls.borrow().values().any(|until| now < *until)
     }
 

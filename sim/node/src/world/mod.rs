@@ -21,6 +21,7 @@ use crate::clients::leases::Grant;
 use crate::clients::operator::Command;
 use crate::nemesis::Triggers;
 use crate::setup::Setup;
+use crate::waits::Waits;
 use executor::Executor;
 use holdfast_consensus::Micros;
 use holdfast_sim::check::Violation;
@@ -65,9 +66,12 @@ pub(crate) struct World {
     pub(crate) leases: RefCell<Vec<Grant>>,
     /// The commands that nodes may relay to the leader. A relayed request names one by its position.
     pub(crate) commands: RefCell<Vec<Command>>,
+    /// Held during a change of the cluster, so that the operator makes one at a time.
+    pub(crate) operator: tokio::sync::Mutex<()>,
     /// What the brokers in the nodes do.
     pub(crate) brokers: Cell<Activity>,
     pub(crate) triggers: RefCell<Triggers>,
+    pub(crate) waits: RefCell<Waits>,
     /// Every token that was ever issued, including revoked ones.
     pub(crate) tokens: RefCell<Vec<String>>,
     /// Whether a password matches a hash. Finding that out is expensive.
@@ -76,7 +80,10 @@ pub(crate) struct World {
     pub(crate) records: RefCell<BTreeMap<(u64, u32), u64>>,
     /// The last complete export.
     pub(crate) backup: RefCell<Option<Backup>>,
+    pub(crate) embedded: crate::embedded::Embedded,
     pub(crate) marks: RefCell<BTreeMap<&'static str, u64>>,
+    /// The successful calls, by method and kind of caller.
+    pub(crate) calls: RefCell<BTreeMap<(&'static str, &'static str), u64>>,
     pub(crate) violation: RefCell<Option<Violation>>,
     is_over: Cell<bool>,
 }
@@ -84,10 +91,10 @@ pub(crate) struct World {
 impl World {
     /// Runs `main` in a new world, until it completes or a property is violated.
     pub(crate) fn run(
-        mut choices: Choices,
+        choices: Choices,
+        setup: Setup,
         main: impl AsyncFnOnce(Rc<Self>) + 'static,
     ) -> Rc<Self> {
-        let setup = Setup::draw(&mut choices);
         let world = Rc::new(Self {
             executor: Executor::new(setup.seed),
             machines: (0..setup.machines).map(|number| Machine::new(number, &setup)).collect(),
@@ -102,16 +109,21 @@ impl World {
             intents: RefCell::default(),
             leases: RefCell::default(),
             commands: RefCell::default(),
+            operator: tokio::sync::Mutex::default(),
             brokers: Cell::new(Activity::Writing),
             triggers: RefCell::default(),
             tokens: RefCell::default(),
             passwords: RefCell::default(),
             records: RefCell::default(),
             backup: RefCell::default(),
+            embedded: crate::embedded::Embedded::default(),
             marks: RefCell::default(),
+            calls: RefCell::default(),
+            waits: RefCell::default(),
             violation: RefCell::default(),
             is_over: Cell::new(false),
         });
+        world.ledger.borrow_mut().is_closed = world.setup.is_embedded;
         panics::install_hook();
         WORLD.set(Some(Rc::clone(&world)));
         holdfast_env::simulate(Some(&environment::Environment));

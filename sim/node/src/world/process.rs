@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-const PEER_PORT: u16 = 7700;
+pub(crate) const PEER_PORT: u16 = 7700;
 
 /// Starts each enabled node that is not running, as a service manager would, and upgrades an outdated one.
 pub(super) async fn supervise(world: Rc<World>) {
@@ -95,15 +95,17 @@ impl World {
                 .disk_budget(world.setup.disk_budget)
                 .ready_lag(world.setup.ready_lag)
                 .snapshot_policy(world.setup.snapshot_policy);
-            let end = match builder.newest_entry_type(newest).start_on(listener) {
-                Ok(running) => {
-                    machine.node.replace(Some(Arc::clone(&running.node)));
-                    let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));
-                    world.executor.spawn(world.executor.current(), Box::pin(broker));
-                    running.join().await
+            let end = async {
+                if world.setup.is_embedded {
+                    return crate::embedded::process(&world, machine, listener).await;
                 }
-                Err(error) => Err(error),
-            };
+                let running = builder.newest_entry_type(newest).start_on(listener)?;
+                machine.node.replace(Some(Arc::clone(&running.node)));
+                let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));
+                world.executor.spawn(world.executor.current(), Box::pin(broker));
+                Ok(running.join().await?)
+            }
+            .await;
             // After the fuse has blown, the machine has in fact lost power.
             if machine.disk().is_blown() {
                 return;
@@ -141,7 +143,9 @@ impl World {
 
     /// Asks the node to stop gracefully.
     pub(crate) fn stop(&self, machine: &Machine) {
+        crate::embedded::stop(self, machine);
         if let (Some(process), Some(node)) = (machine.process(), machine.node()) {
+            crate::check::elections::on_stop(self, machine);
             machine.stopped.set(Some(process));
             self.executor.spawn(process, Box::pin(async move { node.stop() }));
         }

@@ -1,8 +1,8 @@
 holdfast-tape 1
 # A new member installs a snapshot from before its leader joined, and must keep the connection to that leader.
 profile default
-setup: nodes=2 actors=400 snapshot-entries=12 kept-entries segment-kib=1024
-  seed=18386778339034874602 calm-seconds=2 network-micros=15000 lag-micros=150000 leases no-users
+setup: nodes=2 snapshot-entries=12 kept-entries segment-kib=1024
+  seed=18386778339034874602 network-micros=15000 lag-micros=150000 brokers
   write-timeout-ms=1500 scrub-mib=64 ready-entries=30 ready-micros=1000000 corruption
 op c20 0: after-commits
 op c11 3: kind=drain node=40 caller=7 target=34 variant=23

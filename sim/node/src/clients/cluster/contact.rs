@@ -16,8 +16,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+methods! {
+    ContactLost "contact_lost" 1,
+    WhileInContact "while_in_contact" 1,
+    HasLostLeader "has_lost_leader" 1,
+}
+
 pub(crate) const CONTACT: Family = Family {
-    methods: &[("contact_lost", 1), ("while_in_contact", 1), ("has_lost_leader", 1)],
+    methods: Method::ALL,
     period: 400 * MILLISECOND,
     call: |world, slot| Box::pin(call(world, slot)),
 };
@@ -28,6 +34,9 @@ async fn call(world: Rc<World>, slot: Slot) {
     let number = machine.number;
     let verdict =
         inside(&world, machine, async move |node| wait(&shared, number, node, slot).await).await;
+    verdict
+        .iter()
+        .for_each(|_| Request::by_owner(&world, number, Need::LastKnown).count(slot.kind));
     world.check(
         "status",
         verdict.unwrap_or(Ok(())).map_err(|why| format!("{} of {} {why}", slot.kind, machine.name)),
@@ -48,10 +57,10 @@ async fn wait(world: &World, machine: usize, node: Arc<Node>, slot: Slot) -> Res
         sleep(work).await;
         Ok::<_, Error>(())
     };
-    let is_lost = match slot.kind {
-        "contact_lost" => timeout(work, service.contact_lost(patience)).await.is_ok(),
-        "while_in_contact" => service.while_in_contact(patience, work_done).await.is_err(),
-        _ => {
+    let is_lost = match Method::of(&slot) {
+        Method::ContactLost => timeout(work, service.contact_lost(patience)).await.is_ok(),
+        Method::WhileInContact => service.while_in_contact(patience, work_done).await.is_err(),
+        Method::HasLostLeader => {
             sleep(work).await;
             let is_old =
                 age() >= Duration::from_micros((4 * SECOND).max(2 * world.setup.election()));

@@ -1,5 +1,6 @@
 //! What a node must report about itself, given what its replicas have published.
 
+use super::Method;
 use super::Query;
 use crate::check::ensure;
 use crate::check::quorum::{GROUPS, published};
@@ -51,21 +52,21 @@ pub(super) fn expected(world: &World, machine: &Machine, query: &Query) -> Optio
         && (report.gate_open || log.record("members", applied)["ready_after_sweep"] != true);
     let streams = published(machine, 1).filter(|it| it.phase == Phase::Running);
     let streams = streams.as_ref().and_then(|it| it.replica.as_ref());
-    Some(match (query.method.as_str(), status) {
-        ("readiness" | "exposition", _) if is_unsure => json!({}),
-        ("readiness", _) => json!(serves.then_some(has_alarm)),
-        ("check_store", _) => json!(runs && bytes.is_some()),
-        ("check_local_reads", _) => json!(runs && bytes.is_some() && state.caught_up),
-        ("check_integrity", _) => json!(status.is_none_or(|it| it.damaged.is_none())),
-        ("is_history_off", _) => json!(
+    Some(match (query.method, status) {
+        (Method::Readiness | Method::Exposition, _) if is_unsure => json!({}),
+        (Method::Readiness, _) => json!(serves.then_some(has_alarm)),
+        (Method::CheckStore, _) => json!(runs && bytes.is_some()),
+        (Method::CheckLocalReads, _) => json!(runs && bytes.is_some() && state.caught_up),
+        (Method::CheckIntegrity, _) => json!(status.is_none_or(|it| it.damaged.is_none())),
+        (Method::IsHistoryOff, _) => json!(
             (state.caught_up || node.age().is_some())
                 && applied > 0
                 && log.model(applied).head().is_none()
         ),
-        ("leader", _) => {
+        (Method::Leader, _) => {
             json!(status.map_or((0, 0), |it| (it.hard.term.0, it.leader.map_or(0, |id| id.0))))
         }
-        ("replica_summary", Some(it)) => json!([
+        (Method::ReplicaSummary, Some(it)) => json!([
             it.commit,
             it.applied.last.index,
             it.membership.learners.contains(&it.member),
@@ -73,14 +74,14 @@ pub(super) fn expected(world: &World, machine: &Machine, query: &Query) -> Optio
             node.view().and_then(|it| it.disk_usage()).map(|it| it.file.max(it.state)).or(bytes),
             true
         ]),
-        ("exposition", Some(it)) if runs => gauges(&node, it, streams, serves),
-        ("exposition", _) => json!({ "holdfast_ready": 0, "etcd_server_has_leader": 0 }),
-        ("members", Some(it)) => {
+        (Method::Exposition, Some(it)) if runs => gauges(&node, it, streams, serves),
+        (Method::Exposition, _) => json!({ "holdfast_ready": 0, "etcd_server_has_leader": 0 }),
+        (Method::Members, Some(it)) => {
             json!({ "told_by_leader": it.role == RoleKind::Leader, "changing": !it.membership.outgoing.is_empty(), "members": members(it, false) })
         }
         // Two members have one name during a replacement, and a node lists itself even after its removal.
-        ("endpoints", Some(it)) if is_ready && !has_namesakes(it) => members(it, true),
-        ("status", Some(it)) if query.flag && runs => {
+        (Method::Endpoints, Some(it)) if is_ready && !has_namesakes(it) => members(it, true),
+        (Method::Status, Some(it)) if query.flag && runs => {
             let mut own = replica(it, !has_alarm);
             (own["name"], own["snapshot_index"]) = (json!(machine.name), json!(it.snapshot));
             own["peers"] = peers(it);
@@ -95,7 +96,7 @@ pub(super) fn expected(world: &World, machine: &Machine, query: &Query) -> Optio
             }
             own
         }
-        ("status", _) if query.flag => json!({ "healthy": false }),
+        (Method::Status, _) if query.flag => json!({ "healthy": false }),
         _ => json!({}),
     })
 }

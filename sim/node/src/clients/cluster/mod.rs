@@ -17,12 +17,29 @@ use holdfast_service::{Context, Need, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+methods! {
+    Status "status" 6,
+    Readiness "readiness" 3,
+    CheckStore "check_store" 1,
+    CheckLocalReads "check_local_reads" 1,
+    CheckIntegrity "check_integrity" 1,
+    Exposition "exposition" 1,
+    Members "members" 3,
+    Nodes "nodes" 3,
+    DrainPlan "drain_plan" 2,
+    RebalancePlan "rebalance_plan" 1,
+    Endpoints "endpoints" 2,
+    ReplicaSummary "replica_summary" 1,
+    IsHistoryOff "is_history_off" 1,
+    Leader "leader" 1,
+}
+
 /// The path of a relayed query starts with this.
 pub(super) const RELAYED: &str = "/query/";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Query {
-    method: String,
+    method: Method,
     /// The method's boolean argument: `only_local`, `linearizable` or `lost`.
     flag: bool,
     /// The node to drain.
@@ -42,35 +59,35 @@ impl Query {
             self.may_relay
                 .then(|| format!("{RELAYED}{}", json(&Self { may_relay: false, ..self.clone() }))),
         );
-        Ok(Routed::Local(match self.method.as_str() {
-            "members" => return service.members(cx, relay).await.map(encode),
-            "nodes" => return service.nodes(cx, relay).await.map(encode),
-            "rebalance_plan" => return service.rebalance_plan(cx, relay).await.map(encode),
-            "drain_plan" => {
+        Ok(Routed::Local(match self.method {
+            Method::Members => return service.members(cx, relay).await.map(encode),
+            Method::Nodes => return service.nodes(cx, relay).await.map(encode),
+            Method::RebalancePlan => return service.rebalance_plan(cx, relay).await.map(encode),
+            Method::DrainPlan => {
                 return service
                     .drain_plan(cx, relay, self.name.clone(), self.flag)
                     .await
                     .map(encode);
             }
-            "status" => json(&service.status(cx, self.flag).await?),
-            "readiness" => json(&service.readiness().await.ok().map(|alarm| alarm.is_some())),
-            "check_store" => service.check_store().is_ok().into(),
-            "check_local_reads" => service.check_local_reads().is_ok().into(),
-            "check_integrity" => service.check_integrity().is_ok().into(),
-            "is_history_off" => service.is_history_off().into(),
-            "leader" => json(&service.leader()),
-            "exposition" => {
+            Method::Status => json(&service.status(cx, self.flag).await?),
+            Method::Readiness => json(&service.readiness().await.ok().map(|alarm| alarm.is_some())),
+            Method::CheckStore => service.check_store().is_ok().into(),
+            Method::CheckLocalReads => service.check_local_reads().is_ok().into(),
+            Method::CheckIntegrity => service.check_integrity().is_ok().into(),
+            Method::IsHistoryOff => service.is_history_off().into(),
+            Method::Leader => json(&service.leader()),
+            Method::Exposition => {
                 let text = service.exposition().await;
                 let samples = text.lines().filter_map(|line| line.rsplit_once(' '));
                 samples
                     .filter_map(|(name, value)| Some((name, value.parse::<u64>().ok()?)))
                     .collect()
             }
-            "endpoints" => {
+            Method::Endpoints => {
                 let all = service.endpoints(cx, self.flag).await?.into_iter();
                 all.map(|it| json!({ "name": it.name, "member": it.member.to_string(), "http": it.url, "is_learner": it.is_learner })).collect()
             }
-            _ => {
+            Method::ReplicaSummary => {
                 let it = service.replica_summary(cx)?;
                 let fits = it.store_bytes_in_use <= it.store_bytes;
                 json!([
@@ -87,26 +104,11 @@ impl Query {
 }
 
 impl Call for Query {
-    const METHODS: &[(&str, u64)] = &[
-        ("status", 6),
-        ("readiness", 3),
-        ("check_store", 1),
-        ("check_local_reads", 1),
-        ("check_integrity", 1),
-        ("exposition", 1),
-        ("members", 3),
-        ("nodes", 3),
-        ("drain_plan", 2),
-        ("rebalance_plan", 1),
-        ("endpoints", 2),
-        ("replica_summary", 1),
-        ("is_history_off", 1),
-        ("leader", 1),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(_: &Request, slot: &Slot) -> Self {
         Self {
-            method: slot.kind.to_owned(),
+            method: Method::of(slot),
             flag: slot.one_in("flag", 2),
             name: slot
                 .pick("name", &["n1", "n2", "n3", "n1", "n2", "n3", "n4", "n5", ""])
@@ -115,21 +117,29 @@ impl Call for Query {
         }
     }
 
+    fn success(&self, response: &Value) -> Option<&'static str> {
+        response.is_null().then_some(self.method.name())
+    }
+
     fn need(&self) -> Need {
-        match self.method.as_str() {
-            "nodes" | "drain_plan" | "rebalance_plan" | "endpoints" | "replica_summary" => {
-                Need::Read
-            }
+        match self.method {
+            Method::Nodes
+            | Method::DrainPlan
+            | Method::RebalancePlan
+            | Method::Endpoints
+            | Method::ReplicaSummary => Need::Read,
             _ => Need::LastKnown,
         }
     }
 
     fn right(&self, _: &Request) -> Right {
-        match self.method.as_str() {
-            "status" | "members" | "nodes" | "drain_plan" | "rebalance_plan" => {
-                Right::Cluster.or(Right::Member)
-            }
-            "endpoints" | "replica_summary" => Right::All(Vec::new()),
+        match self.method {
+            Method::Status
+            | Method::Members
+            | Method::Nodes
+            | Method::DrainPlan
+            | Method::RebalancePlan => Right::Cluster.or(Right::Member),
+            Method::Endpoints | Method::ReplicaSummary => Right::All(Vec::new()),
             _ => Right::All(Vec::new()).or(Right::Member),
         }
     }
@@ -159,6 +169,7 @@ impl Call for Query {
                 Ok(()) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => {
                     return Err(error);
                 }
+                Ok(()) => return Ok(json!({ "rejected": error.code })),
                 verdict => verdict,
             },
         };

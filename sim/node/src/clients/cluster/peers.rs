@@ -1,5 +1,6 @@
 //! What a node reports about the other nodes, compared with the ground truth and the ledger.
 
+use super::Method;
 use super::Query;
 use super::local::compare;
 use crate::check::availability::is_flooded;
@@ -80,7 +81,7 @@ impl Asked<'_> {
             );
             let me = truth(self.world).groups[0].replicas[self.machine].id;
             ensure!(
-                self.query.method != "members"
+                self.query.method != Method::Members
                     || me.is_none_or(|it| row["member"] != it.to_string())
                     || row["build"].is_string(),
                 "that its own build is unknown"
@@ -96,13 +97,13 @@ impl Asked<'_> {
                 "that {name} is connected"
             );
         }
-        match self.query.method.as_str() {
-            "status" if !self.query.flag => self.check_health(found),
-            "nodes" => self.at_some_index(|log, at| self.check_nodes(found, log, at)),
-            "drain_plan" | "rebalance_plan" => {
+        match self.query.method {
+            Method::Status if !self.query.flag => self.check_health(found),
+            Method::Nodes => self.at_some_index(|log, at| self.check_nodes(found, log, at)),
+            Method::DrainPlan | Method::RebalancePlan => {
                 self.at_some_index(|log, at| self.check_plan(found, log, at))
             }
-            "endpoints" if self.query.flag => {
+            Method::Endpoints if self.query.flag => {
                 let silence = crate::check::availability::silence(self.world, self.machine);
                 ensure!(
                     silence <= self.world.now() - self.begun,
@@ -225,7 +226,7 @@ impl Asked<'_> {
 
     fn check_plan(&self, found: &Value, log: &Log, at: u64) -> Result<(), String> {
         let (mut left, moves) = (log.model(at).assignments(), rows(&found["moves"]));
-        let (name, is_drain) = (&self.query.name, self.query.method == "drain_plan");
+        let (name, is_drain) = (&self.query.name, self.query.method == Method::DrainPlan);
         left.retain(|it| !is_drain || it.owner.node == *name);
         ensure!(
             !is_drain || found["partitions"] == left.len() && found["name"] == *name,
@@ -271,7 +272,7 @@ impl Asked<'_> {
     }
 
     pub(super) fn check_rejection(&self, error: &Error) -> Result<(), String> {
-        let (name, is_drain) = (&self.query.name, self.query.method == "drain_plan");
+        let (name, is_drain) = (&self.query.name, self.query.method == Method::DrainPlan);
         let is_relayed = self.query.may_relay
             && truth(self.world).works(0, self.machine, self.begun)
             && service_time(self.world) < SECOND;

@@ -1,5 +1,6 @@
 //! Elections. The candidate with the oldest key leads, so no two lead at once.
 
+use super::Method;
 use super::{Response, records, rejection, right, states, stay, was_committed, was_read};
 use crate::check::ensure;
 use crate::check::ledger::Log;
@@ -144,7 +145,7 @@ pub(super) async fn campaign(request: &Request, slot: &Slot) -> Result<(), Strin
 
 /// Proclaims or resigns as any candidate, or as one that does not exist.
 pub(super) async fn act(request: &Request, slot: &Slot) -> Result<(), String> {
-    let (name, resigns) = (slot.pick("name", NAMES), slot.kind == "resign");
+    let (name, resigns) = (slot.pick("name", NAMES), Method::of(slot) == Method::Resign);
     let actor = generate(request, slot, |draw| {
         let found =
             records(draw.model, queue(name)).into_iter().nth(slot.pick("rank", &[0, 0, 0, 1]));
@@ -174,7 +175,7 @@ pub(super) async fn act(request: &Request, slot: &Slot) -> Result<(), String> {
 pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
     let (name, observer) = (slot.pick("name", NAMES), request.clone());
     let right = move || Right::Prefix(Level::Read, format!("{name}/"));
-    let response = if slot.kind == "elected" {
+    let response = if Method::of(slot) == Method::Elected {
         send!(request, [], |service, cx| unless(
             &Failure::NoElected,
             service.elected(&cx, name.into()).await
@@ -193,6 +194,9 @@ pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
                     Ok(())
                 });
                 let next = next.await.ok_or(Failure::NoElected)??;
+                if last.is_none() {
+                    observer.succeeded();
+                }
                 check_delivery(&observer, right(), next.0, observer.begun);
                 let verdict = follows(&observer, name, last.replace(next.clone()), next);
                 observer.world.check("election", verdict);

@@ -1,5 +1,6 @@
 //! Grants, renews, revokes and reads leases.
 
+use super::Method;
 use super::{records, revision_of, states, was_committed, was_read};
 use crate::check::ensure;
 use crate::check::entries::{after, latest_estimate};
@@ -51,8 +52,8 @@ fn leased(ids: &[LeaseId], answer: MvccAnswer) -> Option<Vec<Leased>> {
 
 pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> {
     let (world, lease) = (&request.world, generate(request, slot, |draw| draw.lease()));
-    match slot.kind {
-        "grant_lease" => {
+    match Method::of(slot) {
+        Method::GrantLease => {
             let id = slot.pick("id", &[0, 0, 1, 2, -1, LeaseId::MAX]);
             let ttl = slot.pick("ttl", &[0, 1, 2, 3])
                 + if slot.one_in("longest", 15) { 8_999_999_999 } else { 0 };
@@ -63,7 +64,7 @@ pub(super) async fn write(request: &Request, slot: &Slot) -> Result<(), String> 
             let shown = |answer| leased(&[lease], answer)?.pop();
             was_committed(request, &MvccCommand::Grant { lease, ttl }, &response, shown).map(drop)
         }
-        "revoke_lease" => {
+        Method::RevokeLease => {
             let response = send!(request, [], |service, cx| service.revoke_lease(&cx, lease).await);
             let command = MvccCommand::Revoke { lease, unchanged_since: None };
             if let (Some(index), Ok(Ok(_))) =
@@ -128,8 +129,8 @@ pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
         let keys = keys_right(request, Level::Read, ids, is_denied);
         (Right::All(vec![right(Level::Read), keys]), request.floor)
     };
-    match slot.kind {
-        "leases" => {
+    match Method::of(slot) {
+        Method::Leases => {
             let response = send!(request, [], |service, cx| service.leases(&cx).await);
             let log = &world.ledger.borrow().metadata;
             let ids = match &response {
@@ -140,7 +141,7 @@ pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
                 *found == model.revision().map(|it| (it, model.leases())).ok_or(Rejection::Disabled)
             })
         }
-        "lease" => {
+        Method::Lease => {
             let with_keys = slot.one_in("with keys", 2);
             let response =
                 send!(request, [], |service, cx| service.lease(&cx, id, with_keys).await);

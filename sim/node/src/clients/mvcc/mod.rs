@@ -40,29 +40,31 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::time::Duration;
 
+methods! {
+    EnableHistory "enable_history" 1,
+    SkipRevisions "skip_revisions" 1,
+    History "history" 1,
+    Compact "compact" 3,
+    Defragment "defragment" 1,
+    Txn "txn" 28,
+    Query "query" 8,
+    ResponseBytes "response_bytes" 3,
+    GrantLease "grant_lease" 6,
+    RenewLeases "renew_leases" 6,
+    RevokeLease "revoke_lease" 3,
+    Lease "lease" 4,
+    Leases "leases" 2,
+    LeaseKeyBytes "lease_key_bytes" 1,
+    Campaign "campaign" 8,
+    Proclaim "proclaim" 3,
+    Resign "resign" 4,
+    Elected "elected" 2,
+    Observe "observe" 2,
+    WatchRevisions "watch_revisions" 5,
+}
+
 pub(super) const FAMILY: Family = Family {
-    methods: &[
-        ("enable_history", 1),
-        ("skip_revisions", 1),
-        ("history", 1),
-        ("compact", 3),
-        ("defragment", 1),
-        ("txn", 36),
-        ("query", 8),
-        ("response_bytes", 3),
-        ("grant_lease", 6),
-        ("renew_leases", 6),
-        ("revoke_lease", 3),
-        ("lease", 4),
-        ("leases", 2),
-        ("lease_key_bytes", 1),
-        ("campaign", 8),
-        ("proclaim", 3),
-        ("resign", 4),
-        ("elected", 2),
-        ("observe", 2),
-        ("watch_revisions", 5),
-    ],
+    methods: Method::ALL,
     period: 35 * MILLISECOND,
     call: |world, slot| {
         Box::pin(async move { world.check("honest-results", call(&world, slot).await) })
@@ -79,11 +81,13 @@ fn revision(world: &World) -> Option<u64> {
 
 async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
     let (slot, is_early) = (&slot, revision(world).is_none() && !slot.one_in("while off", 6));
+    let slot =
+        &Slot { kind: if is_early { Method::EnableHistory.name() } else { slot.kind }, ..*slot };
     let draw = |need| arguments::request(world, slot, need);
     let latest = |model: &Model| model.revision().ok_or(Rejection::Disabled);
-    match if is_early { "enable_history" } else { slot.kind } {
-        "enable_history" if !world.setup.has_history => Ok(()),
-        "enable_history" => {
+    match Method::of(slot) {
+        Method::EnableHistory if !world.setup.has_history => Ok(()),
+        Method::EnableHistory => {
             // A line of a tape without further decisions must succeed.
             let is_plain = slot.caller + slot.variant == 0;
             let plain = is_plain.then(|| Request::by_owner(world, 0, Need::Current));
@@ -96,14 +100,14 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
             })
         }
         // Only the path without an entry. The simulator of the store generates the entry.
-        "skip_revisions" => {
+        Method::SkipRevisions => {
             let request = &draw(Need::Current);
             let response = send!(request, [], |service, cx| service.skip_revisions(&cx, 1).await);
             was_read(request, (Right::Operate, request.floor), &response, |it, found| {
                 *found == latest(it)
             })
         }
-        "history" => {
+        Method::History => {
             let request = &draw(Need::LocalRead);
             let response = send!(request, [], |service, cx| service.history(&cx));
             let right = (Right::All(Vec::new()), request.applied);
@@ -111,7 +115,7 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
                 *found == it.head().ok_or(Rejection::Disabled)
             })
         }
-        "defragment" => {
+        Method::Defragment => {
             let request = &draw(Need::Current);
             let response =
                 stay(request, 2_000, async |service, cx| service.defragment(cx).await).await;
@@ -119,23 +123,25 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
                 *found == latest(it)
             })
         }
-        "compact" => {
+        Method::Compact => {
             let request = &draw(Need::Recent);
             let floor = generate(request, slot, |draw| draw.revision());
             let response = send!(request, [], |service, cx| service.compact(&cx, floor).await);
             was_committed(request, &MvccCommand::Compact(floor), &response, revision_of).map(drop)
         }
-        "txn" if !slot.one_in("read-only", 4) => txns::write(&draw(Need::Recent), slot).await,
-        "txn" | "query" => txns::read(&reads::draw(world, slot), slot).await,
-        "response_bytes" => txns::measure(&draw(Need::Recent), slot).await,
-        "grant_lease" | "renew_leases" | "revoke_lease" => {
+        Method::Txn if !slot.one_in("read-only", 4) => txns::write(&draw(Need::Recent), slot).await,
+        Method::Txn | Method::Query => txns::read(&reads::draw(world, slot), slot).await,
+        Method::ResponseBytes => txns::measure(&draw(Need::Recent), slot).await,
+        Method::GrantLease | Method::RenewLeases | Method::RevokeLease => {
             leases::write(&draw(Need::Recent), slot).await
         }
-        "lease" | "leases" | "lease_key_bytes" => leases::read(&draw(Need::Read), slot).await,
-        "campaign" => elections::campaign(&draw(Need::Recent), slot).await,
-        "proclaim" | "resign" => elections::act(&draw(Need::Recent), slot).await,
-        "elected" | "observe" => elections::read(&draw(Need::Read), slot).await,
-        _ => watcher::watch(&draw(Need::Read), slot).await,
+        Method::Lease | Method::Leases | Method::LeaseKeyBytes => {
+            leases::read(&draw(Need::Read), slot).await
+        }
+        Method::Campaign => elections::campaign(&draw(Need::Recent), slot).await,
+        Method::Proclaim | Method::Resign => elections::act(&draw(Need::Recent), slot).await,
+        Method::Elected | Method::Observe => elections::read(&draw(Need::Read), slot).await,
+        Method::WatchRevisions => watcher::watch(&draw(Need::Read), slot).await,
     }
 }
 
@@ -150,7 +156,11 @@ async fn send<T: 'static>(
     request: &Request,
     operation: impl AsyncFnOnce(&Service, Context) -> Result<T, Failure> + 'static,
 ) -> Response<T> {
-    request.send(async |service: &Service, cx: Context| split(operation(service, cx).await)).await
+    let response = request
+        .send(async |service: &Service, cx: Context| split(operation(service, cx).await))
+        .await;
+    response.iter().flatten().for_each(|_| request.succeeded());
+    response
 }
 
 /// Makes a call that may wait indefinitely, and disconnects after this many milliseconds.
@@ -167,8 +177,10 @@ async fn stay<T: 'static>(
     });
     let left = world.setup.duration.saturating_sub(begun).max(SECOND) / MILLISECOND;
     let response = holdfast_env::timeout(Duration::from_millis(ms.min(left)), call).await;
-    if let Ok(Some(Err(error))) = &response {
-        check_failure(request, error);
+    match &response {
+        Ok(Some(Ok(Ok(_)))) => request.succeeded(),
+        Ok(Some(Err(error))) => check_failure(request, error),
+        _ => {}
     }
     // A node gives up after four seconds without contact, unless it is the only member.
     let open = world.now().saturating_sub(begun.max(truth(&world).hosts[machine].sound_from));

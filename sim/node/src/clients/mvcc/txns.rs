@@ -1,5 +1,6 @@
 //! Transactions over ranges, and the sizes of their responses.
 
+use super::Method;
 use super::{oldest_read, records, rejection, was_committed, was_read};
 use crate::check::ensure;
 use crate::check::rights::{Level, Right};
@@ -100,7 +101,8 @@ async fn commit(request: &Request, txn: Txn) -> Result<(), String> {
 pub(super) async fn read(request: &Request, slot: &Slot) -> Result<(), String> {
     let bytes = slot.pick("room", &[0, 50 + slot.variant / 4, 50 + slot.variant / 4, usize::MAX]);
     let room = slot.pick("pages", &[Room::Reserved(bytes), Room::Page(bytes)]);
-    query(request, draw(request, slot, false), (slot.kind == "query").then_some(room)).await
+    query(request, draw(request, slot, false), (Method::of(slot) == Method::Query).then_some(room))
+        .await
 }
 
 async fn query(request: &Request, txn: Txn, room: Option<Room>) -> Result<(), String> {

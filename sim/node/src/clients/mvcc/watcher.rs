@@ -125,6 +125,7 @@ impl Client {
                     return Ok(());
                 } else if let Notification::Created { id, .. } = next {
                     check_delivery(request, right.clone(), request.applied, request.begun);
+                    request.succeeded();
                     self.rights.insert(id, right);
                 }
                 self.model.on_create(asked);

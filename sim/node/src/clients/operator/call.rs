@@ -16,6 +16,17 @@ use holdfast_service::leader::Relay;
 use holdfast_service::{Context, Need, Service};
 use serde_json::Value;
 
+methods! {
+    ChangeMember "change_member" 6,
+    Drain "drain" 2,
+    Resume "resume" 1,
+    Rebalance "rebalance" 1,
+    MovePartition "move_partition" 2,
+    AbortMove "abort_move" 2,
+    CompleteMove "complete_move" 2,
+    AbandonStreams "abandon_streams" 1,
+}
+
 /// A command, and the path under which a follower may relay it.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation(Command, Option<String>);
@@ -29,16 +40,7 @@ impl Operation {
 }
 
 impl Call for Operation {
-    const METHODS: &[(&str, u64)] = &[
-        ("change_member", 6),
-        ("drain", 2),
-        ("resume", 1),
-        ("rebalance", 1),
-        ("move_partition", 2),
-        ("abort_move", 2),
-        ("complete_move", 2),
-        ("abandon_streams", 1),
-    ];
+    const METHODS: &[(&str, u64)] = Method::ALL;
 
     fn draw(request: &Request, slot: &Slot) -> Self {
         let (world, flag) = (&request.world, slot.one_in("flag", 2));
@@ -48,13 +50,13 @@ impl Call for Operation {
         rows.extend(placed.map(|it| ((it.topic.name, it.partition), it.stamp.incarnation)));
         let (partition, of) = slot.pick("partition", &rows);
         let of = slot.pick("move", &[of, of, 0, u64::MAX]);
-        let command = match slot.kind {
-            "change_member" if slot.one_in("leads", 6) => {
+        let command = match Method::of(slot) {
+            Method::ChangeMember if slot.one_in("leads", 6) => {
                 // The timers are too short for a leader on the distant machine.
                 let near = &world.machines[slot.target % (world.machines.len() - 1)];
                 Command::Lead(if flag { name } else { near.name.clone() })
             }
-            "change_member" => Command::Change(
+            Method::ChangeMember => Command::Change(
                 name.clone(),
                 match slot.draw("change") % 4 {
                     0 => Join { name, votes: flag },
@@ -63,16 +65,31 @@ impl Call for Operation {
                     _ => Replace { by: name.clone(), name },
                 },
             ),
-            "drain" => Command::Drain { node: name, lost: flag },
-            "resume" => Command::Resume(name),
-            "rebalance" => Command::Rebalance,
-            "move_partition" => Command::Move { partition, to: name, lost: flag },
-            "abort_move" => Command::Abort(partition, Some(of)),
-            "complete_move" => Command::Complete { partition, of, length: 0, forced: flag },
-            _ => Command::Abandon(slot.pick("group", &[0, 999, 1001])),
+            Method::Drain => Command::Drain { node: name, lost: flag },
+            Method::Resume => Command::Resume(name),
+            Method::Rebalance => Command::Rebalance,
+            Method::MovePartition => Command::Move { partition, to: name, lost: flag },
+            Method::AbortMove => Command::Abort(partition, Some(of)),
+            Method::CompleteMove => Command::Complete { partition, of, length: 0, forced: flag },
+            Method::AbandonStreams => Command::Abandon(slot.pick("group", &[0, 999, 1001])),
         };
-        world.intents.borrow_mut().rebalance |= slot.kind == "rebalance";
+        world.intents.borrow_mut().rebalance |= Method::of(slot) == Method::Rebalance;
         Self::new(world, command, !slot.one_in("is relayed", 4))
+    }
+
+    fn success(&self, response: &Value) -> Option<&'static str> {
+        let method = match self.0 {
+            Command::Change(..) | Command::Lead(_) => Method::ChangeMember,
+            Command::Drain { .. } => Method::Drain,
+            Command::Resume(_) => Method::Resume,
+            Command::Rebalance => Method::Rebalance,
+            Command::Move { .. } => Method::MovePartition,
+            Command::Abort(..) => Method::AbortMove,
+            Command::Complete { .. } => Method::CompleteMove,
+            Command::Abandon(_) => Method::AbandonStreams,
+            Command::Rules(_) => return None,
+        };
+        (response["done"] != false).then_some(method.name())
     }
 
     fn need(&self) -> Need {
@@ -102,6 +119,9 @@ impl Call for Operation {
             Err(error) => error.kind != Kind::NotFound || self.is_missing(log, at),
         });
         ensure!(is_true, "no state since index {} explains {result:?}", request.floor);
+        if matches!((&self.0, result), (Command::Lead(_), Ok(it)) if it["done"] != false) {
+            request.world.mark("leadership-transferred");
+        }
         Ok(())
     }
 }

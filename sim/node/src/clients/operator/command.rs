@@ -196,6 +196,16 @@ impl Command {
         Ok(request)
     }
 
+    /// Repeats the command for a while. The checkers decide whether it may take effect.
+    pub(crate) async fn insist(&self, world: &Rc<World>, duration: Micros) {
+        self.intend(world);
+        let until = world.now() + duration;
+        for attempt in (1..).take_while(|_| world.now() < until) {
+            self.attempt(world, attempt, 200).await.ok();
+            sleep(50 * MILLISECOND).await;
+        }
+    }
+
     /// Repeats the command until it is done, and returns the request that reported that.
     pub(crate) async fn repeat(&self, world: &Rc<World>) -> Request {
         self.intend(world);

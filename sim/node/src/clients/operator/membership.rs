@@ -26,6 +26,7 @@ pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
         .insert(machine.name.clone(), (world.ledger.borrow().metadata.end(), silent_since));
     intents.joins.remove(&machine.name);
     intents.votes.remove(&machine.name);
+    intents.suspects.remove(&machine.name);
     machine.bootstraps.set(false);
     machine.outdated_until.set(0);
     machine.peer_token.set(world.setup.has_peer_token.then_some('a'));
@@ -157,15 +158,12 @@ pub(crate) async fn leave(world: &Rc<World>, number: usize) {
 }
 
 /// Destroys a voter, and continues without it or with a node of another name.
-pub(super) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
+pub(crate) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
     // A voter cannot replace another, so no rule may promote the spare node first.
     let has_rule =
         world.ledger.borrow().metadata.records("members", 0).any(|it| it["join"] == "voter");
     let spare = world.machines.iter().find(|it| !it.is_enabled.get());
     let machine = &world.machines[number];
-    machine.is_enabled.set(false);
-    world.cut_power(machine);
-    machine.owner.take();
     let name = machine.name.clone();
     let request = match spare.filter(|_| !has_rule && slot.one_in("has a successor", 2)) {
         Some(spare) => {
@@ -174,6 +172,24 @@ pub(super) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
         }
         None => MembershipRequest::Leave { name, lost: true },
     };
+    world.intents.borrow_mut().suspects.insert(machine.name.clone());
+    // The operator is early: the member still runs, or is cut off for a moment.
+    if slot.kind == "live-member" {
+        let (early, cut) = (
+            Command::Change(machine.name.clone(), request.clone()),
+            Slot { kind: "isolate", ..*slot },
+        );
+        let outage = crate::nemesis::network_fault(
+            world,
+            &cut,
+            number,
+            slot.pick("outage", &[0, SECOND / 2]),
+        );
+        tokio::join!(outage, early.insist(world, 3 * SECOND / 2));
+    }
+    machine.is_enabled.set(false);
+    world.cut_power(machine);
+    machine.owner.take();
     change(world, machine, request).await;
     partitions::abort_stranded_moves(world).await;
     let rows = world.ledger.borrow().metadata.latest().assignments();
@@ -183,7 +199,7 @@ pub(super) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
 }
 
 /// Destroys a voter's state, and replaces it with an empty node of the same name.
-pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
+pub(crate) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
     let (machine, keeps_data) = (&world.machines[number], slot.variant.is_multiple_of(2));
     let name = &machine.name;
     let id = |members: Membership| {
@@ -194,7 +210,13 @@ pub(super) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         [ledger.metadata.members(), ledger.streams.members()].map(id)
     };
     start_empty(world, machine, keeps_data);
-    if slot.one_in("joins by mistake", 2) {
+    // An initial member may still be configured to bootstrap. If it lists only itself, it rightly does.
+    if slot.kind == "wiped-founder" && world.setup.nodes > number.max(1) {
+        machine.bootstraps.set(true);
+        sleep(2 * SECOND).await;
+        machine.bootstraps.set(false);
+        world.mark("wiped-founder");
+    } else if slot.one_in("joins by mistake", 2) {
         sleep(slot.duration("waits", (500, 2_500))).await;
         // This records no intent, so it must have no effect, whatever the response.
         let join = MembershipRequest::Join { name: name.clone(), votes: true };

@@ -7,9 +7,10 @@ mod partitions;
 
 pub(crate) use call::Operation;
 pub(crate) use command::Command;
-pub(crate) use membership::{change, join, leave, start_empty};
+pub(crate) use membership::{change, join, leave, lose, replace, start_empty};
 pub(crate) use partitions::{drain, move_one, resume};
 
+use crate::focus::Feature;
 use crate::slots::{Slot, Slots, pick};
 use crate::world::{MILLISECOND, World};
 use holdfast_host::MembershipRequest;
@@ -24,21 +25,24 @@ const KINDS: &[(&str, u64)] = &[
     ("transfer", 2),
     ("drain", 2),
     ("rebalance", 1),
-    ("move", 6),
+    ("move", 12),
     ("rules", 4),
 ];
 
 pub(crate) async fn run(world: Rc<World>, client: usize) {
-    let mut slots = Slots::new(
-        &world,
-        (Stream::Op, Actor::Client(client)),
-        (
-            500 * MILLISECOND,
-            if world.setup.distance > 0 { 1000 } else { world.setup.actors.max(600) },
-        ),
-        KINDS,
-    );
-    while let Some(slot) = slots.next().await {
+    let is_needed = world.setup.distance > 0 || world.setup.has(Feature::Operations);
+    let (place, share) = ((Stream::Op, Actor::Client(client)), if is_needed { 1000 } else { 600 });
+    let period = if world.setup.has(Feature::Operations) { 100 } else { 500 };
+    let mut slots = Slots::new(&world, place, (period * MILLISECOND, share), KINDS)
+        .with_idle((!is_needed).into());
+    loop {
+        let slot = tokio::select! {
+            biased;
+            slot = slots.next() => slot,
+            slot = crate::waits::membership_change(&world) => Some(slot),
+        };
+        let Some(slot) = slot else { return };
+        let Ok(_operator) = world.operator.try_lock() else { continue };
         let voters = voters(&world);
         // The ledger knows the members once the cluster has bootstrapped.
         if voters.is_empty() {
@@ -75,9 +79,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
             "replace" if voters.len() > 2 => membership::replace(&world, voter, &slot).await,
             "transfer" => {
                 let transfer = Command::Lead(world.machines[voter].name.clone());
-                if transfer.attempt(&world, slot.machine, 1_000).await.is_ok() {
-                    world.mark("leadership-transferred");
-                }
+                transfer.attempt(&world, slot.machine, 1_000).await.ok();
             }
             "drain" if voters.len() > 1 => {
                 partitions::drain(&world, voter, false).await;
@@ -98,7 +100,7 @@ pub(crate) fn voters(world: &World) -> Vec<usize> {
     world.machines.iter().filter(|it| votes(&it.name)).map(|it| it.number).collect()
 }
 
-async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
+pub(super) async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
     let mut rules = json!({
         "lease_reads_ms": pick(&[None, Some(100), Some(1_000)], slot.variant),
         "prefer_leaders": Vec::from_iter(slot.variant.is_multiple_of(2).then(|| &world.machines[preferred].name)),
@@ -113,6 +115,12 @@ async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) {
     if world.setup.has_history {
         rules["keep_history_ms"] = json!(slot.pick("history", &[Some(1_000), Some(1_000), None]));
     }
+    Command::Rules(rules).repeat(world).await;
+}
+
+pub(crate) async fn set_rule(world: &Rc<World>, name: &str, value: serde_json::Value) {
+    let mut rules = rules(world);
+    rules[name] = value;
     Command::Rules(rules).repeat(world).await;
 }
 

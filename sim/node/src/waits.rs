@@ -1,0 +1,138 @@
+//! Delays a task at a wait inside its operation, and meanwhile generates what could outdate its knowledge: a conflicting
+//! call, a change of rights, an election or a membership change.
+
+use crate::check::quorum::truth;
+use crate::clients::{self, GROUPS, access::Method};
+use crate::nemesis::network_fault;
+use crate::slots::{self, Slot};
+use crate::world::{MILLISECOND, World, sleep};
+use holdfast_consensus::Micros;
+use holdfast_env::{Pending, Wait};
+use holdfast_sim::choices::{Actor, Stream};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+const KINDS: &[(&str, u64)] =
+    &[("none", 30), ("conflict", 50), ("revocation", 16), ("election", 2), ("membership", 2)];
+/// At most one delay starts in each period, whose number is its place on a tape.
+const PERIOD: Micros = 10 * MILLISECOND;
+/// The pause for each wait of each method, so that frequent ones do not crowd out the others.
+const REST: Micros = 500 * MILLISECOND;
+const DELAY_MAX: Micros = 1_500 * MILLISECOND;
+
+#[derive(Default)]
+pub(crate) struct Waits {
+    period: u64,
+    /// When each wait is next delayed, by the method of its call or the task of its duty.
+    rests: BTreeMap<(Wait, Result<&'static str, u64>), Micros>,
+    /// The disturbances that have not ended.
+    running: usize,
+    /// The operator, while it is idle.
+    operator: Option<oneshot::Sender<Slot>>,
+}
+
+/// Decides whether the running task is delayed.
+pub(crate) fn on_wait(world: &Rc<World>, wait: Wait) -> Option<Pending<()>> {
+    let (call, now, waits) = (world.executor.call(), world.now(), &mut *world.waits.borrow_mut());
+    let machine = world.current_machine().filter(|it| it.node().is_some())?;
+    let is_due = world.setup.has_waits && world.is_turbulent() && waits.period < now / PERIOD;
+    if !is_due || call.is_some_and(|it| it.is_plain) || world.ledger.borrow().is_closed {
+        return None;
+    }
+    let who = call.map(|it| it.kind).ok_or(world.executor.task());
+    let rest = Some(waits.rests.entry((wait, who)).or_default()).filter(|it| **it <= now)?;
+    // A duty runs many barriers that only measure its node's age.
+    let factor = if call.is_none() && wait == Wait::AfterBarrier { 4 } else { 1 };
+    (*rest, waits.period) = (now + factor * REST * world.setup.stretch, now / PERIOD);
+    let slot = slots::draw(world, (Stream::Aim, Actor::World), waits.period, KINDS)?;
+    tracing::info!("FAULT {} while {who:?} waits at {wait:?}", slot.kind);
+    waits.running += 1;
+    machine.delayed.update(|it| it + 1);
+    let (shared, number, (done, is_done)) =
+        (Rc::clone(world), machine.number, oneshot::channel::<()>());
+    world.spawn(async move {
+        let (world, machine) = (&shared, &shared.machines[number]);
+        let mut disturbance = Box::pin(async {
+            disturb(world, Slot { is_plain: true, ..slot }, call).await;
+            let end = world.ledger.borrow().metadata.end();
+            until(world, || machine.applied() >= end || slot.one_in("stays behind", 4)).await;
+        });
+        let ended = holdfast_env::timeout(Duration::from_micros(DELAY_MAX), &mut disturbance).await;
+        truth(world);
+        machine.delayed.update(|it| it - 1);
+        drop(done);
+        if ended.is_err() {
+            disturbance.await;
+        }
+        world.waits.borrow_mut().running -= 1;
+    });
+    Some(Box::pin(async { drop(is_done.await) }))
+}
+
+/// Returns false if the condition does not come about in time.
+async fn until(world: &World, holds: impl Fn() -> bool) -> bool {
+    let deadline = world.setup.duration.min(world.now() + DELAY_MAX);
+    while !holds() && world.now() < deadline {
+        sleep(PERIOD / 2).await;
+    }
+    holds()
+}
+
+async fn disturb(world: &Rc<World>, slot: Slot, call: Option<Slot>) {
+    let (setup, leader) = (&world.setup, || truth(world).groups[0].leader());
+    match slot.kind {
+        // The timers are too short for a quorum that needs the distant machine.
+        "election" if setup.distance == 0 => {
+            let Some(old) = leader() else { return };
+            let lasts = (2 * setup.election()).min(setup.duration.saturating_sub(world.now()));
+            network_fault(world, &Slot { kind: "isolate", ..slot }, old, lasts).await;
+            leader().filter(|new| *new != old).inspect(|_| world.mark("election-inside-a-wait"));
+        }
+        "membership" => {
+            let members = || world.ledger.borrow().metadata.members();
+            let (old, operator) = (members(), world.waits.borrow_mut().operator.take());
+            let kind = slot.pick("change", &["join", "leave", "replace", "drain"]);
+            let is_asked = operator.is_some_and(|it| it.send(Slot { kind, ..slot }).is_ok());
+            if is_asked && until(world, || members() != old).await {
+                world.mark("membership-inside-a-wait");
+            }
+        }
+        "revocation" if setup.has_users => {
+            let methods = [
+                Method::SetRole,
+                Method::SetRole,
+                Method::SetRoles,
+                Method::RemoveToken,
+                Method::RemoveUser,
+            ];
+            clients::call(world, Slot { kind: slot.pick("method", &methods).name(), ..slot }).await;
+        }
+        _ => {
+            // The same decisions draw the same names, whatever the method.
+            let same = Slot { is_plain: true, is_large: false, aim: None, ..call.unwrap_or(slot) };
+            let own = GROUPS.iter().find(|it| it.1.iter().any(|it| it.has(same.kind)));
+            let used = setup.used.get(slot.draw("feature") % setup.used.len().max(1));
+            let Some(feature) = own.map(|it| it.0).or(used.copied()) else { return };
+            for kind in slot.pick("conflict", &clients::conflicts(feature)) {
+                clients::call(world, Slot { kind, ..same }).await;
+            }
+            world.mark("conflict-inside-a-wait");
+        }
+    }
+}
+
+/// Completes with a change that the operator is to make now.
+pub(crate) async fn membership_change(world: &World) -> Slot {
+    let (sender, change) = oneshot::channel();
+    world.waits.borrow_mut().operator = Some(sender);
+    change.await.expect("whoever takes the sender uses it")
+}
+
+/// Waits for the last disturbance.
+pub(crate) async fn finish(world: &World) {
+    while world.waits.borrow().running > 0 {
+        sleep(PERIOD).await;
+    }
+}
