@@ -9,6 +9,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::{fmt, io};
 
+/// How the record in the directory of a diverged member recommends its replacement.
+const REPLACE_DIVERGED: &str = "with another, empty directory, and replace it";
+
 /// Why a call failed. Its message gives the cause and the remedy. Comparisons ignore its source.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error {
@@ -150,7 +153,9 @@ impl Error {
         let new = Self::new(kind, FrontEnd::Crate.translate(&text));
         match error {
             // As a source, this error would repeat the executable's advice.
-            _ if advises_replacement(&text) => new.with_remedy(Some(Remedy::Replace)),
+            _ if advises_replacement(&text) || text.contains(REPLACE_DIVERGED) => {
+                new.with_remedy(Some(Remedy::Replace))
+            }
             HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
                 new.caused_by(io::Error::new(error.kind(), error.to_string()))
             }

@@ -62,6 +62,7 @@ impl<A: App> Host<A> {
     }
 
     /// Commits a command, and returns its reply once it is applied here. It takes effect at most once.
+    /// A member that lags returns the leader's reply after three seconds, at the timeout, or when it stops.
     ///
     #[doc = example!("assert_eq!(host.execute(&5).await?, 5);", "assert_eq!(host.execute(&5).await?, 10);")]
     ///
