@@ -94,6 +94,7 @@ pub mod internal {
     pub use crate::format::{RUN_COMPATIBLE, Unverified};
     pub use crate::gate::{Announcement, Gate, Rejection, build};
     pub use crate::hash::state_hash;
+    pub use crate::machine::IS_SIMULATED;
     pub use crate::preflight::check_log;
     pub use crate::version::{
         Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,

@@ -12,12 +12,24 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
 use holdfast_disk::{Disk, DiskFile};
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Weak;
+use std::sync::{Mutex, Weak};
 use std::thread::{self, JoinHandle};
 
 /// The last entry and the size of a checkpoint that was written.
 type Written = Result<(LogId, u64), StoreFault>;
+
+thread_local! {
+    /// True on the thread of a simulation, whose disk no other thread may use.
+    pub static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
+}
+
+enum Writer {
+    Thread(JoinHandle<Written>),
+    /// It runs when its result is next asked for. The mutex only keeps [`Durable`] `Sync`.
+    Simulated(Mutex<Box<dyn FnOnce() -> Written + Send>>),
+}
 
 /// A state machine that keeps an [`App`](crate::App) in memory and checkpoints it to one file.
 ///
@@ -30,7 +42,7 @@ pub struct Durable<A: Application, D: Disk> {
     durable: LogId,
     skipped: u64,
     /// The checkpoint in progress. Invariant: at most one thread writes the file at a time.
-    writer: Option<JoinHandle<Written>>,
+    writer: Option<Writer>,
     /// True from a failed write until the next successful one.
     write_failed: bool,
     /// The last entry and the content of the newest snapshot image.
@@ -123,14 +135,17 @@ impl<A: Application, D: Disk> Durable<A, D> {
     fn join_writer(&mut self) -> Result<(), StoreFault> {
         let Some(writer) = self.writer.take() else { return Ok(()) };
         let panicked = || StoreFault::Poisoned { detail: "the checkpoint thread panicked".into() };
-        self.record_write(writer.join().unwrap_or_else(|_| Err(panicked())))
+        self.record_write(match writer {
+            Writer::Thread(thread) => thread.join().unwrap_or_else(|_| Err(panicked())),
+            Writer::Simulated(write) => write.into_inner().map_err(|_| panicked())?(),
+        })
     }
 
     /// Collects the result of the checkpoint in progress, if it has finished.
     fn poll_writer(&mut self) -> Result<(), StoreFault> {
-        match self.writer.as_ref().is_some_and(JoinHandle::is_finished) {
-            true => self.join_writer(),
-            false => Ok(()),
+        match &self.writer {
+            Some(Writer::Thread(thread)) if !thread.is_finished() => Ok(()),
+            _ => self.join_writer(),
         }
     }
 }
@@ -205,8 +220,12 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
             self.poll_writer()?;
         } else if self.durable != self.applied().last {
             let write = self.prepare_checkpoint()?;
+            if IS_SIMULATED.get() {
+                self.writer = Some(Writer::Simulated(Mutex::new(Box::new(write))));
+                return Ok(self.applied());
+            }
             match thread::Builder::new().name("checkpoint".into()).spawn(write) {
-                Ok(writer) => self.writer = Some(writer),
+                Ok(thread) => self.writer = Some(Writer::Thread(thread)),
                 // The process is out of threads. A blocking checkpoint is slower but equally safe.
                 Err(_) => return self.checkpoint(),
             }

@@ -4,9 +4,10 @@ use crate::App;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
 use holdfast_host::config::Timing;
-use holdfast_host::internal::FrontEnd;
+use holdfast_host::internal::{FrontEnd, Listener};
 use holdfast_host::peer::auth::Token;
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -106,5 +107,19 @@ impl Builder {
         self.invalid.map_or(Ok(()), Err)?;
         let inner = self.inner.start_app(peers).await.map_err(|error| Error::of_host(&error))?;
         Ok(Host { inner, timeout: self.timeout })
+    }
+
+    /// Like [`Builder::start`], for the simulator. It also returns the underlying host.
+    #[doc(hidden)]
+    pub async fn start_on<A: App>(
+        self,
+        address: SocketAddr,
+        peers: Listener,
+        segment_bytes: u64,
+    ) -> Result<(Host<A>, holdfast_host::Host<holdfast_host::AppMachine<A>>), Error> {
+        self.invalid.map_or(Ok(()), Err)?;
+        let started = self.inner.segment_bytes(segment_bytes).start_app_on(address, peers).await;
+        let inner = started.map_err(|error| Error::of_host(&error))?;
+        Ok((Host { inner: inner.clone(), timeout: self.timeout }, inner))
     }
 }

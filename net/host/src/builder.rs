@@ -6,7 +6,7 @@ use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{Settings, home_options};
 use crate::peer::auth::Token;
-use crate::peer::{PeerAddress, is_loopback};
+use crate::peer::{Listener, PeerAddress, is_loopback};
 use crate::plain;
 use crate::proposer::maintain;
 use crate::restore::BackupFile;
@@ -27,7 +27,6 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 const MEMBERS: &str = "initial_members";
-const SEGMENT_BYTES: u64 = 16 << 20;
 
 /// Configures and starts a [`Host`].
 #[derive(Clone, Debug)]
@@ -45,6 +44,7 @@ pub struct Builder {
     snapshot_entries: Option<u64>,
     compare_interval: Option<Duration>,
     front_end: FrontEnd,
+    segment_bytes: u64,
 }
 
 impl Builder {
@@ -63,6 +63,7 @@ impl Builder {
             snapshot_entries: None,
             compare_interval: None,
             front_end: FrontEnd::Host,
+            segment_bytes: 16 << 20,
         }
     }
 
@@ -99,7 +100,7 @@ impl Builder {
         let dir = self.data_dir.display().to_string();
         let disk = holdfast_env::open_disk(&self.data_dir)
             .map_err(|error| HostError::Disk { dir, error })?;
-        Ok((disk, home_options(&self.name, SEGMENT_BYTES).map_err(HostError::Random)?))
+        Ok((disk, home_options(&self.name, self.segment_bytes).map_err(HostError::Random)?))
     }
 
     /// A secret that peers must prove to know. It does not encrypt their traffic.
@@ -143,6 +144,12 @@ impl Builder {
         Self { front_end, ..self }
     }
 
+    /// The size of a file of the log.
+    #[doc(hidden)]
+    pub fn segment_bytes(self, segment_bytes: u64) -> Self {
+        Self { segment_bytes, ..self }
+    }
+
     /// Makes the members compare their application's state, at most this often. By default they compare only the
     /// entries that they have applied.
     pub fn compare_states(self, interval: Duration) -> Self {
@@ -157,11 +164,21 @@ impl Builder {
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
+        self.start_app_on(address_of(&listener)?, listener.into()).await
+    }
+
+    /// Like [`Builder::start_app`], with a listener that may be simulated.
+    #[doc(hidden)]
+    pub async fn start_app_on<A: Application>(
+        self,
+        address: SocketAddr,
+        listener: Listener,
+    ) -> Result<Host<AppMachine<A>>, HostError> {
         let open = |disk: &RealDisk| Durable::<A, _>::open(disk.clone());
         let backup = self.backup.clone().filter(|_| self.bootstraps());
         let backup = backup.map(|path| BackupFile { path, load: Backup::load::<A> });
         let compare_interval = self.compare_interval;
-        let settings = Settings { newest_type: announced::<A>(), ..self.validate(&listener)? };
+        let settings = Settings { newest_type: announced::<A>(), ..self.validate(address)? };
         let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
         holdfast_env::spawn(maintain::<A>(
             Arc::clone(&host.core),
@@ -184,16 +201,16 @@ impl Builder {
         listener: TcpListener,
         open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     ) -> Result<Host<M>, HostError> {
-        plain::start(self.validate(&listener)?, None, listener, open, |_, _, _| Ok(())).await
+        let settings = self.validate(address_of(&listener)?)?;
+        plain::start(settings, None, listener.into(), open, |_, _, _| Ok(())).await
     }
 
-    fn validate(self, listener: &TcpListener) -> Result<Settings, ConfigError> {
+    fn validate(self, address: SocketAddr) -> Result<Settings, ConfigError> {
         check_name("name", &self.name)?;
         if self.data_dir.as_os_str().is_empty() {
             return Err(wrong("data_dir", "is empty; give this member's data directory"));
         }
         self.check_members()?;
-        let address = listener.local_addr().map_err(|e| wrong("listener", e.to_string()))?;
         let security = Security::of(&self.tls)?.map(Arc::new);
         self.check_access(address, security.is_some())?;
         let given = |get: fn(Timing) -> u64| self.timing.map(get);
@@ -217,7 +234,7 @@ impl Builder {
             snapshot_entries,
             kept_entries: snapshot_entries,
             snapshot_policy,
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: self.segment_bytes,
             scrub_mib_per_s: 4,
             write_timeout: Duration::from_secs(10),
             newest_type: 0,
@@ -268,13 +285,17 @@ impl Builder {
     }
 }
 
+fn address_of(listener: &TcpListener) -> Result<SocketAddr, ConfigError> {
+    listener.local_addr().map_err(|e| wrong("listener", e.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn an_invalid_setting_is_rejected_by_name() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    #[test]
+    fn an_invalid_setting_is_rejected_by_name() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 7700));
         let new = || Builder::new("n1", "data");
         let timing = Timing { heartbeat_ms: 200, election_min_ms: 100, election_max_ms: 300 };
         for (builder, key) in [
@@ -288,10 +309,10 @@ mod tests {
             (new().snapshot_entries(0), "snapshot_entries"),
             (new().tls("none.pem", "none.pem", "none.key"), "tls"),
         ] {
-            assert_eq!(builder.validate(&listener).expect_err(key).key, key);
+            assert_eq!(builder.validate(address).expect_err(key).key, key);
         }
         let padded = new().initial_members([(" n1", "a:1 ")]).bootstrap(true);
-        assert_eq!(padded.validate(&listener).expect("valid").bootstrap, ["n1"]);
+        assert_eq!(padded.validate(address).expect("valid").bootstrap, ["n1"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::clock;
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
+use crate::peer::Listener;
 use crate::restore::{BackupFile, HostDirectory};
 use crate::runner::RealLog;
 use crate::startup::Startup;
@@ -15,7 +16,6 @@ use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
 use std::fmt::Display;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 /// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
@@ -38,7 +38,7 @@ impl Drop for StopOnDrop<'_> {
 pub(crate) async fn start<M: StateMachine, E: Display>(
     settings: Settings,
     backup: Option<BackupFile>,
-    listener: TcpListener,
+    listener: Listener,
     open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     prepare: Prepare<M>,
 ) -> Result<Host<M>, HostError> {
@@ -86,11 +86,11 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
 /// Parameters are dropped last to first, so the state machine is closed before the directory is unlocked.
 async fn run<M: StateMachine>(
     startup: Startup,
-    listener: TcpListener,
+    listener: Listener,
     mut directory: HostDirectory,
     machine: M,
 ) -> Result<(), HostError> {
-    startup.listen(&mut directory, listener.into())?;
+    startup.listen(&mut directory, listener)?;
     if !startup.admit::<_, HostError>(&mut directory, || ()).await? {
         return Ok(());
     }

@@ -36,7 +36,7 @@ pub(crate) struct BackupFile {
 
 impl BackupFile {
     pub(crate) fn read(&self) -> Result<Backup, HostError> {
-        let bytes = std::fs::read(&self.path).map_err(|error| {
+        let bytes = holdfast_env::read_file(&self.path, u64::MAX).map_err(|error| {
             format!("cannot be read: {error}; correct the path, or remove the setting to join an existing cluster")
         });
         let backup = bytes.and_then(|bytes| (self.load)(&bytes));

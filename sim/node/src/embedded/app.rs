@@ -1,0 +1,167 @@
+//! Three builds of an application, whose `apply` checks each command against one history.
+
+use crate::check::broken;
+use crate::world::world;
+use holdfast::{App, Context};
+use holdfast_consensus::{Body, Entry, Membership};
+use holdfast_durable::internal::decode_command;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Appends its id. The reply is its position. The other fields say how it was sent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Append {
+    pub(super) id: u64,
+    pub(super) request: Option<u128>,
+    pub(super) term: Option<u64>,
+    pub(super) needs: u16,
+    pub(super) padding: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Data {
+    /// The machine whose `Default` has created the cluster.
+    origin: Option<usize>,
+    /// The first version, and then each migration with its index.
+    versions: Vec<(u16, u64)>,
+    pub(super) ids: Vec<u64>,
+}
+
+impl Default for Data {
+    fn default() -> Self {
+        let origin = world().current_machine().map(|it| it.number);
+        Self { origin, versions: Vec::new(), ids: Vec::new() }
+    }
+}
+
+/// The build with the older trait, and so with none of the optional methods.
+impl holdfast_durable::App for Data {
+    type Command = Append;
+    type Reply = usize;
+
+    fn apply(&mut self, append: Append) -> usize {
+        let context = world().history().contexts[&append.id];
+        self.append(append, context, <Self as App>::RETRY_WINDOW)
+    }
+}
+
+impl Data {
+    fn append(&mut self, append: Append, context: Context, window: Duration) -> usize {
+        self.versions.extend(self.versions.is_empty().then_some((context.version(), 0)));
+        self.ids.push(append.id);
+        let why = world().history().on_apply(Step { append, context, after: self.clone() }, window);
+        why.inspect(|why| world().fail("embedded-apply", format!("{context:?} {why}: {self:?}")));
+        self.ids.len() - 1
+    }
+}
+
+/// The order of the second field is the only difference of a member that diverges.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Versioned<const V: u16>(Data, Vec<bool>);
+
+impl<const V: u16> std::borrow::Borrow<Data> for Versioned<V> {
+    fn borrow(&self) -> &Data {
+        &self.0
+    }
+}
+
+impl<const V: u16> App for Versioned<V> {
+    type Command = Append;
+    type Reply = usize;
+    const NAME: &'static str = "journal";
+    const VERSION: u16 = V;
+    const RETRY_WINDOW: Duration = Duration::from_secs(2);
+    const VERIFY_IN_FULL: bool = V == 1;
+
+    fn needs(append: &Append) -> u16 {
+        append.needs
+    }
+
+    fn apply(&mut self, append: Append, context: &Context) -> usize {
+        assert!(context.version() <= V, "an old build runs in an upgraded cluster");
+        let odd = world().embedded.diverges.get() == world().current_machine().map(|it| it.number);
+        self.1 = vec![odd, !odd];
+        self.0.append(append, *context, Self::RETRY_WINDOW)
+    }
+
+    fn migrate(&mut self, context: &Context) {
+        self.0.versions.push((context.version(), context.index()));
+    }
+
+    fn cheap_clone(&self) -> Option<Self> {
+        (world().setup.turn % 8 < 4).then(|| self.clone())
+    }
+}
+
+#[derive(PartialEq)]
+pub(super) struct Step {
+    pub(super) append: Append,
+    pub(super) context: Context,
+    pub(super) after: Data,
+}
+
+#[derive(Default)]
+pub(super) struct History {
+    /// The commands that some member has applied.
+    pub(super) steps: Vec<Step>,
+    /// How often each command may still take effect.
+    pub(super) allowed: BTreeMap<u64, i64>,
+    pub(super) entries: BTreeMap<u64, Entry>,
+    pub(super) members: Membership,
+    /// The first entry of each command.
+    contexts: BTreeMap<u64, Context>,
+    /// The index of the last command, even if a disaster has lost it.
+    pub(super) index: u64,
+}
+
+impl History {
+    pub(super) fn on_commit(&mut self, entry: &Entry) -> bool {
+        let (index, time) = (entry.id.index.0, Duration::from_micros(entry.time));
+        match (self.entries.insert(index, entry.clone()), &entry.body) {
+            (Some(earlier), _) => return earlier == *entry,
+            (_, Body::Membership(members)) => self.members = Membership::clone(members),
+            (_, Body::Command(bytes)) => decode_command::<Data>(bytes).into_iter().for_each(|it| {
+                self.contexts.entry(it.id).or_insert(Context::new(index, time));
+            }),
+            (_, Body::Blank) => {}
+        }
+        true
+    }
+
+    /// Returns false if the command has taken effect more often than its outcomes allow.
+    pub(super) fn allow(&mut self, id: u64, change: i64) -> bool {
+        *self.allowed.entry(id).and_modify(|it| *it += change).or_insert(change) >= 0
+    }
+
+    /// True if this is the state after at least that many commands.
+    pub(super) fn has(&self, data: &Data, least: usize) -> bool {
+        let is_after = |it: &Step| it.after.ids == data.ids && it.after.origin == data.origin;
+        data.ids.len() >= least && (data.ids.is_empty() || self.steps.iter().any(is_after))
+    }
+
+    fn on_apply(&mut self, step: Step, window: Duration) -> Option<&'static str> {
+        let Step { append, context, after: Data { ids, versions, .. } } = &step;
+        if let Some(first) = self.steps.get(ids.len() - 1) {
+            return (*first != step).then_some("differs from what another replica has applied");
+        }
+        let is_allowed = self.allow(append.id, -1);
+        let (entry, last) = (self.entries.get(&context.index()), self.steps.last());
+        let retried = self.steps.iter().rfind(|it| it.append.request == append.request);
+        let (time, migrations) = (context.time(), versions[0].0..=context.version());
+        let why = broken! {
+            "was rejected, or has been applied before" unless is_allowed,
+            "repeats a request within its window" unless append.request.is_none()
+                || retried.is_none_or(|it| it.context.time() + window <= time),
+            "is outside its term" unless append.term.zip(entry).is_none_or(|(a, b)| a == b.id.term.0),
+            "has not the time of its entry" unless entry.is_none_or(|it| Duration::from_micros(it.time) == time),
+            "goes backwards" unless self.index < context.index() && last.is_none_or(|it| it.context.time() <= time),
+            "is applied to a wrong state" unless last.is_none_or(|it| ids.starts_with(&it.after.ids) && versions.starts_with(&it.after.versions)),
+            "needs a later version" unless append.needs <= context.version(),
+            "does not follow each migration once" unless versions.iter().map(|it| it.0).eq(migrations),
+        };
+        self.index = context.index();
+        self.steps.push(step);
+        why
+    }
+}

@@ -1,0 +1,306 @@
+//! The program that embeds a host. It makes each call, and checks the result against the documentation.
+
+use super::Outcome;
+use super::app::{Append, Data};
+use crate::check::broken;
+use crate::slots::Slot;
+use crate::world::World;
+use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::process::PEER_PORT;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use holdfast::{App, Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
+use holdfast_host::{AppMachine, CallError, internal::Listener};
+use std::{any::Any, borrow, cell::RefCell, time::Duration};
+
+/// Ends the run at the first rule that is broken.
+macro_rules! check {
+    ($member:ident, $evidence:expr, $($rules:tt)+) => {
+        if let Some(why) = broken!($($rules)+) {
+            $member.world.fail("embedded-call", format!("{} {why}: {:?}", $member.machine.name, $evidence));
+        }
+    };
+}
+
+fn data(app: &impl borrow::Borrow<Data>) -> &Data {
+    app.borrow()
+}
+
+fn timeout(call: Slot) -> Duration {
+    Duration::from_millis(call.pick("timeout", &[1_000, 1_000, 30, 100, 400, 1_500, 4_000]))
+}
+
+struct Member<'a, A: App> {
+    world: &'a World,
+    machine: &'a Machine,
+    host: Host<A>,
+    inner: holdfast_host::Host<AppMachine<A>>,
+    /// Its latest term, which may have ended.
+    leadership: RefCell<Option<Leadership<A>>>,
+}
+
+pub(super) async fn run<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>>(
+    world: &World,
+    machine: &Machine,
+    peers: Listener,
+) -> Result<(), Error> {
+    let (setup, shared, ms) = (&world.setup, &world.embedded, Duration::from_millis);
+    let listed = if machine.bootstraps.get() { setup.nodes } else { setup.machines };
+    let mut builder = Builder::new(&machine.name, DATA_DIR)
+        .initial_members(
+            world.machines[..listed].iter().map(|it| (&it.name, it.address(PEER_PORT))),
+        )
+        .timing(ms(setup.timing.heartbeat_ms), ms(setup.timing.election_min_ms))
+        .snapshot_entries(setup.snapshot_entries)
+        .compare_states(ms(400))
+        .peer_token(&"a".repeat(32));
+    builder = match shared.is_restored.get() {
+        true => builder.restore_from("backup"),
+        false => builder.bootstrap(machine.bootstraps.get()),
+    };
+    if shared.is_lost.borrow().contains(&machine.number) {
+        if shared.is_restored.get() {
+            builder.set_aside().await?;
+        } else {
+            assert_eq!(builder.last_entry::<A>().await?, builder.recover::<A>().await?);
+        }
+        shared.is_lost.borrow_mut().remove(&machine.number);
+    }
+    let (host, inner) = builder.start_on::<A>(machine.address(PEER_PORT), peers, 64 << 10).await?;
+    let member = &Member { world, machine, host, inner, leadership: RefCell::default() };
+    let ((sender, mut inbox), mut calls) =
+        (tokio::sync::mpsc::unbounded_channel(), FuturesUnordered::new());
+    shared.inboxes.borrow_mut().insert(machine.number, sender);
+    let serve = async {
+        loop {
+            tokio::select! {
+                biased;
+                Some((call, reply)) = inbox.recv() => calls.push(member.serve(call).map(|it| drop(reply.send(it)))),
+                Some(()) = calls.next() => {}
+            }
+        }
+    };
+    let end = tokio::select! {
+        biased;
+        () = serve => unreachable!("it serves until the host stops"),
+        (end, ()) = async { tokio::join!(member.host.stopped(), member.lead()) } => end,
+    };
+    // No call outlasts its host.
+    calls.collect::<()>().await;
+    let (read, status) = (member.host.read_stale(|_| ()).await, member.host.status());
+    check!(member, status, "serves after its stop" unless read.is_err() && status.leader.is_none() && !status.is_ready(),);
+    if shared.diverges.get() == Some(machine.number)
+        && end.as_ref().is_err_and(|it| it.remedy() == Some(Remedy::Replace))
+    {
+        machine.may_fail.set(true);
+        machine.is_enabled.set(false);
+    }
+    end
+}
+
+impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {
+    fn applied(&self) -> usize {
+        self.inner.view().read(|it| data(it).ids.len())
+    }
+
+    /// The older interface, which only the build with the older trait has.
+    fn plain(&self, call: Slot) -> Option<&holdfast_host::Host<AppMachine<Data>>> {
+        (&self.inner as &dyn Any).downcast_ref().filter(|_| call.target.is_multiple_of(2))
+    }
+
+    async fn lead(&self) {
+        while let Ok(leadership) = self.host.leadership().await {
+            let (term, status) = (leadership.term(), self.host.status());
+            let is_current = {
+                let history = self.world.history();
+                let first = history.entries.iter().find(|it| it.1.id.term.0 == term);
+                first.is_some_and(|(at, _)| {
+                    history.steps[self.applied()..].iter().all(|it| it.context.index() > *at)
+                })
+            };
+            check!(self, status,
+                "leads before it has applied the earlier terms" unless is_current,
+                "does not lead" unless status.term == term && status.leader.as_deref() == Some(self.host.name()),
+            );
+            self.world.embedded.leader.set(Some(self.machine.number));
+            self.leadership.replace(Some(leadership.clone()));
+            leadership.lost().await;
+            check!(self, term, "reports the loss of its current term" unless self.inner.status().led_term().is_none_or(|it| it.0 != term),);
+        }
+    }
+
+    async fn serve(&self, call: Slot) -> Outcome {
+        let (world, host) = (self.world, self.host.with_timeout(timeout(call)));
+        let (name, known) =
+            (&world.machines[call.target % world.machines.len()].name, world.history().steps.len());
+        let copy = |it: &A| data(it).clone();
+        let (least, data) = match (call.kind, self.plain(call)) {
+            ("read", Some(plain)) => (known, plain.read(Data::clone, timeout(call)).await?),
+            ("read", None) => (known, host.read(copy).await?),
+            ("read-stale", _) => (0, host.read_stale(copy).await?),
+            ("wait", _) => {
+                host.wait_for(move |it| data(it).ids.len() > known).await?;
+                (known + 1, self.inner.view().read(copy))
+            }
+            ("subscribe", _) => return self.subscribe(&host, known).await,
+            ("backup", _) => return self.backup(&host, known).await,
+            ("status", _) => return self.status(),
+            ("ready", _) => return Ok(host.ready().await?),
+            ("join", _) => return Ok(host.join(name).await?),
+            ("join-as-learner", _) => return Ok(host.join_as_learner(name).await?),
+            ("remove", _) => return Ok(host.remove(name).await?),
+            ("replace", _) => return Ok(host.replace(name).await?),
+            ("transfer", _) => return Ok(host.transfer(name).await?),
+            ("stop", _) => return Ok(host.stop().await?),
+            _ => return self.write(&host, call).await,
+        };
+        check!(self, (call, least, &data), "reads a stale or wrong state" unless world.history().has(&data, least),);
+        Ok(())
+    }
+
+    fn draw(&self, call: Slot, term: Option<u64>) -> Append {
+        let (id, mut sent) =
+            (self.world.executor.new_id(), self.world.embedded.requests.borrow_mut());
+        let needs = call.pick("needs", &[0, 0, 0, 1, 2, 3]).min(A::VERSION);
+        let new = Append { id, term, needs, ..Append::default() };
+        let mut known = sent.iter().rev().filter(|it| it.needs <= A::VERSION);
+        match (call.kind, known.nth(call.pick("request", &[0, 0, 1, 3, 6, 12, 20])).cloned()) {
+            ("retry", Some(earlier)) => earlier,
+            ("reuse", Some(earlier)) => Append { request: earlier.request, ..new },
+            ("once", _) => {
+                sent.push(Append { request: Some(id.into()), ..new });
+                sent[sent.len() - 1].clone()
+            }
+            ("in-task", _) => {
+                Append { request: call.pick("request", &[None, Some(id.into())]), ..new }
+            }
+            ("oversized", _) => Append { padding: "x".repeat(1 << 20), ..new },
+            _ => new,
+        }
+    }
+
+    async fn write(&self, host: &Host<A>, call: Slot) -> Outcome {
+        let (world, version, start) = (self.world, host.status().version, self.world.now());
+        let is_fenced = matches!(call.kind, "fenced" | "in-task");
+        let leadership = self.leadership.borrow().clone().filter(|_| is_fenced);
+        let append = self.draw(call, leadership.as_ref().map(Leadership::term));
+        let Append { id, request, term, needs, .. } = &append;
+        // Such a call is sent again, so only the window limits its effects.
+        let is_repeated = request.is_some() && timeout(call) <= A::RETRY_WINDOW / 2;
+        let attempts = if is_repeated { 100 } else { 1 };
+        world.history().allow(*id, attempts);
+        let rejected = || check!(self, call, "rejects a command that has taken effect" unless world.history().allow(*id, -attempts),);
+        let execute = async {
+            match request {
+                Some(request) => host.execute_once(*request, &append).await,
+                None => host.execute(&append).await,
+            }
+        };
+        let result = match (call.kind, &leadership, self.plain(call)) {
+            ("execute", _, Some(plain)) => {
+                let result = plain.execute(&append, timeout(call)).await;
+                Ok(result.inspect_err(|it| {
+                    if !matches!(it, CallError::Unknown(_)) {
+                        rejected()
+                    }
+                })?)
+            }
+            ("fenced", Some(it), _) => it.execute(&append).await,
+            (_, Some(it), _) => it.run_until_lost(execute).await.ok_or("the term has ended")?,
+            _ => execute.await,
+        };
+        let position = result.inspect_err(|error| {
+            let is_rival = |it: &Append| it.request == *request && it.id != *id;
+            let (has_cause, is_safe) = match error.kind() {
+                ErrorKind::Unknown => (true, is_repeated),
+                ErrorKind::Unavailable => (true, true),
+                // Such a command is encoded without names, which needs the same build everywhere.
+                ErrorKind::OlderMember if call.kind == "oversized" => {
+                    (host.status().members.iter().any(|it| it.version != Some(A::VERSION)), true)
+                }
+                ErrorKind::OlderMember => (version < Some(*needs), true),
+                ErrorKind::Invalid => (call.kind == "oversized", false),
+                ErrorKind::Conflict => (
+                    request.is_some()
+                        && world.history().steps.iter().any(|it| is_rival(&it.append)),
+                    false,
+                ),
+                ErrorKind::LeadershipLost => {
+                    (leadership.is_some_and(|it| it.lost().now_or_never().is_some()), false)
+                }
+                ErrorKind::Diverged => (world.embedded.diverges.get().is_some(), false),
+                _ => (self.inner.status().is_ending(), false),
+            };
+            check!(self, (call, error),
+                "fails without that cause" unless has_cause,
+                "gives the wrong advice on a retry" unless error.is_safe_to_retry() == is_safe,
+            );
+            if error.kind() != ErrorKind::Unknown {
+                rejected();
+            }
+        })?;
+        let is_own = world.history().steps.get(position).is_some_and(|it| it.append == append);
+        check!(self, (call, position),
+            "returns the reply to another command" unless is_own,
+            "replies before it has applied the command" unless position < self.applied() || self.inner.status().is_ending()
+                || Duration::from_micros(world.now() - start) * 101 / 100 >= timeout(call).min(Duration::from_secs(3)),
+        );
+        world.mark(if term.is_some() { "embedded-fenced-write" } else { "embedded-write" });
+        Ok(())
+    }
+
+    async fn subscribe(&self, host: &Host<A>, known: usize) -> Outcome {
+        let (first, mut commands) = host.subscribe(|it| data(it).ids.len()).await?;
+        check!(self, (first, known), "subscribes at a stale state" unless first >= known,);
+        holdfast_env::timeout(Duration::from_secs(2), host.stopped()).await.unwrap_or(Ok(()))?;
+        for position in first..=self.applied() {
+            let (next, history) =
+                (commands.next().now_or_never().transpose()?, self.world.history());
+            let next = next.as_ref().map(|it| (&it.command, it.context, it.reply));
+            let step = history.steps[..self.applied()]
+                .get(position)
+                .map(|it| (&it.append, it.context, position));
+            check!(self, (next, step), "announces another command than it has applied" unless next == step,);
+        }
+        Ok(())
+    }
+
+    async fn backup(&self, host: &Host<A>, known: usize) -> Outcome {
+        let path = format!("{DATA_DIR}/backup-{}", self.world.executor.new_id());
+        let last = host.backup(&path).await?;
+        let count =
+            self.world.history().steps.partition_point(|it| it.context.index() <= last.index);
+        let file = self.machine.disk().synced(&[&path]).files().remove(&path);
+        check!(self, last,
+            "omits a committed command from a backup" unless count >= known,
+            "has not synced a backup" unless file.is_some(),
+        );
+        self.world.embedded.backup.replace(file.map(|it| (count, it)));
+        Ok(())
+    }
+
+    /// Succeeds if the status is that of an idle and upgraded cluster.
+    fn status(&self) -> Outcome {
+        let (status, history) = (self.host.status(), self.world.history());
+        let members = &history.members;
+        let mut expected =
+            Vec::from_iter(members.names.iter().map(|(id, it)| (it, members.is_voter(*id))));
+        expected.sort();
+        let leads = status.leader.as_deref() == Some(self.host.name());
+        let is_healthy = |it: &holdfast::Member| {
+            let is_leader = status.leader.as_ref() == Some(&it.name);
+            (it.role == Role::Leader) == is_leader
+                && (!leads && !is_leader
+                    || (it.is_connected, it.lag, it.version) == (true, Some(0), Some(A::VERSION)))
+        };
+        let is_settled = status
+            .members
+            .iter()
+            .map(|it| (&it.name, it.role != Role::Learner))
+            .eq(expected)
+            && status.members.iter().all(is_healthy)
+            && (status.is_ready(), status.version) == (true, Some(A::VERSION))
+            && history.entries.keys().last() == Some(&status.applied_index)
+            && self.host.metrics().contains(&format!("\nholdfast_is_leader {}", u8::from(leads)));
+        if is_settled { Ok(()) } else { Err(format!("{status:?}").into()) }
+    }
+}

@@ -1,0 +1,257 @@
+//! Generates calls, membership changes, upgrades and disasters for a cluster of the crate `holdfast`.
+
+mod app;
+mod member;
+
+use crate::setup::Setup;
+use crate::slots::{Slot, Slots, pick};
+use crate::world::machine::Machine;
+use crate::world::{MILLISECOND, SECOND, World, sleep};
+use app::{Data, History, Versioned};
+use holdfast_consensus::{Entry, MemberId};
+use holdfast_host::internal::Listener;
+use holdfast_sim::choices::{Actor, Choices, Stream};
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{rc::Rc, time::Duration};
+use tokio::sync::{mpsc, oneshot};
+
+/// Its decisions have their own places on the tape.
+pub(crate) const ACTOR: Actor = Actor::Client(99);
+const WRITES: &[(&str, u64)] =
+    &[("execute", 20), ("once", 30), ("retry", 30), ("reuse", 8), ("oversized", 1)];
+const LEADER: &[(&str, u64)] = &[("fenced", 10), ("in-task", 10), ("transfer", 2), ("stop", 1)];
+const READS: &[(&str, u64)] =
+    &[("read", 8), ("read-stale", 1), ("wait", 2), ("subscribe", 4), ("backup", 2)];
+const CHANGES: &[(&str, u64)] =
+    &[("join", 2), ("join-as-learner", 2), ("remove", 2), ("replace", 2)];
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+type Inbox = mpsc::UnboundedSender<(Slot, oneshot::Sender<Outcome>)>;
+
+#[derive(Default)]
+pub(crate) struct Embedded {
+    history: RefCell<History>,
+    inboxes: RefCell<BTreeMap<usize, Inbox>>,
+    /// The commands that may be retried.
+    requests: RefCell<Vec<app::Append>>,
+    /// The machine that was elected last.
+    pub(crate) leader: Cell<Option<usize>>,
+    /// The number of commands in the last backup, and its file.
+    pub(crate) backup: RefCell<Option<(usize, Vec<u8>)>>,
+    /// The machine on which `apply` is not deterministic.
+    diverges: Cell<Option<usize>>,
+    /// The machines that recover their directory, or set it aside, before they start.
+    is_lost: RefCell<BTreeSet<usize>>,
+    is_restored: Cell<bool>,
+}
+
+/// Every fourth seed has such a cluster. It has the latencies and timers of the ordinary one.
+pub(crate) fn setup(choices: &mut Choices, ordinary: &Setup) -> Option<Setup> {
+    choices.enter_at(Stream::Setup, ACTOR, 0);
+    let setup = choices.observe("embedded", ordinary.turn % 4 == 1).then(|| Setup {
+        is_embedded: true,
+        duration: 5 * SECOND,
+        stretch: 1,
+        snapshot_entries: choices.choose("snapshot-entries", (1, 8192), &[8, 8, 25, 8192]),
+        ..ordinary.clone()
+    });
+    choices.leave();
+    setup
+}
+
+/// Of five turns, three have a rolling upgrade, and one has the older trait.
+const fn is_plain(world: &World) -> bool {
+    world.setup.turn % 5 == 4
+}
+
+/// Runs the build that is installed on the machine.
+pub(crate) async fn process(world: &World, machine: &Machine, peers: Listener) -> Outcome {
+    holdfast_durable::internal::IS_SIMULATED.set(true);
+    Ok(match machine.outdated_until.get() {
+        _ if is_plain(world) => member::run::<Data>(world, machine, peers).await,
+        0 => member::run::<Versioned<3>>(world, machine, peers).await,
+        _ => member::run::<Versioned<1>>(world, machine, peers).await,
+    }?)
+}
+
+pub(crate) fn on_commit(world: &World, entries: &[Entry]) {
+    if let Some(entry) = entries.iter().find(|it| !world.history().on_commit(it)) {
+        world.fail("commit-safety", format!("{} replaces a committed entry", entry.id));
+    }
+}
+
+pub(crate) fn stop(world: &World, machine: &Machine) {
+    drop(send(world, machine, Slot::plain(world, "stop")));
+}
+
+impl World {
+    fn history(&self) -> RefMut<'_, History> {
+        self.embedded.history.borrow_mut()
+    }
+}
+
+/// The machine's id in the committed configuration, and whether it votes.
+fn seat(world: &World, machine: &Machine) -> Option<(MemberId, bool)> {
+    let members = &world.history().members;
+    members
+        .names
+        .iter()
+        .find(|it| *it.1 == machine.name)
+        .map(|(id, _)| (*id, members.is_voter(*id)))
+}
+
+fn enabled(world: &World) -> Vec<&Machine> {
+    world.machines.iter().filter(|it| it.is_enabled.get()).collect()
+}
+
+/// The result is lost if the machine has no process, or if that ends.
+fn send(world: &World, machine: &Machine, call: Slot) -> oneshot::Receiver<Outcome> {
+    let (reply, result) = oneshot::channel();
+    drop(world.embedded.inboxes.borrow().get(&machine.number).map(|it| it.send((call, reply))));
+    result
+}
+
+/// Repeats an attempt until it succeeds. After a crash, a voter may wait 30 seconds for an absent one.
+async fn until(world: &World, what: &str, mut attempt: impl AsyncFnMut() -> Outcome) {
+    let mut last = "it does not return".into();
+    let repeat = async {
+        while let Err(why) = attempt().await {
+            last = why;
+            sleep(50 * MILLISECOND).await;
+        }
+    };
+    let done = holdfast_env::timeout(Duration::from_secs(60), repeat).await;
+    world.check("embedded-progress", done.map_err(|_| format!("`{what}` fails: {last}")));
+}
+
+async fn on_each(world: &World, kinds: &[&'static str]) {
+    for kind in kinds {
+        for machine in enabled(world) {
+            until(world, kind, async || send(world, machine, Slot::plain(world, kind)).await?)
+                .await;
+        }
+    }
+}
+
+pub(crate) async fn script(world: Rc<World>) {
+    let world = &world;
+    for machine in &world.machines {
+        let upgrade_at = SECOND + machine.random() % (3 * SECOND);
+        machine.outdated_until.set(if world.setup.turn % 5 < 3 { upgrade_at } else { 0 });
+    }
+    sleep(SECOND / 2).await;
+    world.spawn(crate::nemesis::run(Rc::clone(world)));
+    let results = RefCell::new(Vec::new());
+    let client = async |number, period, kinds| {
+        let mut slots =
+            Slots::new(world, (Stream::Op, Actor::Client(number)), (period, 1000), kinds)
+                .with_idle(1);
+        while let Some(call) = slots.next().await {
+            if kinds == CHANGES {
+                change(world, call).await;
+            } else {
+                results.borrow_mut().push(send(world, pick(&enabled(world), call.machine), call));
+            }
+        }
+    };
+    tokio::join!(
+        biased;
+        client(99, 15 * MILLISECOND, WRITES),
+        client(100, 15 * MILLISECOND, READS),
+        client(101, 40 * MILLISECOND, LEADER),
+        client(102, 500 * MILLISECOND, CHANGES),
+        sleep(world.setup.duration - world.now()),
+    );
+    on_each(world, &["status", "once", "read"]).await;
+    for mut result in results.take() {
+        until(world, "a call of the workload", async || {
+            (&mut result).await.map_or(Ok(()), |_| Ok(()))
+        })
+        .await;
+    }
+    if world.history().steps.iter().any(|it| it.context.version() == 1) {
+        world.mark("embedded-upgraded");
+    }
+    disasters(world).await;
+}
+
+/// Repeats a change on different members until it succeeds. A removed machine does not return.
+async fn change(world: &World, mut call: Slot) {
+    on_each(world, &["ready"]).await;
+    let spare = &world.machines[world.machines.len() - 1];
+    let joins = call.kind.starts_with("join");
+    let machine = if joins { spare } else { pick(&enabled(world), call.target) };
+    if machine.may_fail.get() || !joins && world.history().members.voters.len() < 3 {
+        return;
+    }
+    let before = seat(world, machine);
+    if call.kind == "replace" {
+        world.replace_files(machine, BTreeMap::new());
+        machine.bootstraps.set(false);
+    }
+    machine.is_enabled.set(true);
+    machine.may_fail.set(call.kind == "remove");
+    call.target = machine.number;
+    until(world, call.kind, async || {
+        call.variant += 1;
+        let result = send(world, pick(&enabled(world), call.variant), call).await?;
+        let (after, voted) = (seat(world, machine), before.is_some_and(|it| it.1));
+        let is_done = match call.kind {
+            "remove" if after.is_none() => return Ok(()),
+            // The leader may not have noticed the loss yet.
+            "replace" if after == before => return Err(format!("no change: {result:?}").into()),
+            kind => kind != "remove" && after.is_some_and(|it| it.1 == (voted || kind == "join")),
+        };
+        if result.is_ok() && !is_done {
+            world.fail("embedded-call", format!("{call:?} turns {before:?} into {after:?}"));
+        }
+        result
+    })
+    .await;
+    machine.is_enabled.set(call.kind != "remove");
+    world.mark("embedded-members-changed");
+}
+
+/// A member diverges, another one is recovered alone, and a new cluster starts from a backup. Power fails meanwhile.
+async fn disasters(world: &World) {
+    let (shared, mut members) = (&world.embedded, enabled(world));
+    members.sort_by_cached_key(|it| it.random());
+    let survivor = members[0];
+    if world.history().members.voters.len() >= 3 && !is_plain(world) {
+        shared.diverges.set(Some(members[1].number));
+        until(world, "the comparison of the states", async || {
+            send(world, survivor, Slot::plain(world, "once")).await??;
+            if members[1].is_enabled.get() { Err("a diverged member runs".into()) } else { Ok(()) }
+        })
+        .await;
+        world.mark("embedded-diverged");
+    }
+    // A recovery keeps only what the survivor has received and synced.
+    sleep(SECOND).await;
+    let index = world.history().index;
+    for machines in [std::slice::from_ref(survivor), &world.machines[..world.setup.nodes]] {
+        for machine in &world.machines {
+            machine.is_enabled.set(false);
+            world.cut_power(machine);
+        }
+        shared.diverges.take();
+        world.history().entries.clear();
+        world.history().index = index;
+        for machine in machines {
+            shared.is_lost.borrow_mut().insert(machine.number);
+            machine.disk().set_fuse(Some(1 + machine.random() % 150));
+            machine.bootstraps.set(shared.is_restored.get());
+            machine.may_fail.set(false);
+            machine.is_enabled.set(true);
+        }
+        on_each(world, &["read", "retry", "execute"]).await;
+        let Some((count, _)) = *shared.backup.borrow() else { return };
+        if shared.is_restored.replace(true) {
+            return world.mark("embedded-restored");
+        }
+        let steps = &mut world.history().steps;
+        steps.truncate(count);
+        shared.requests.borrow_mut().retain(|it| steps.iter().any(|step| step.append == *it));
+    }
+}
