@@ -302,9 +302,13 @@ impl Watchers {
         self.order.first().map(|(next, _)| *next).filter(|next| *next <= head.revision)
     }
 
-    /// A range that contains the keys of all watchers.
+    /// A range that contains the keys of all watchers. It has every key while a request for progress is open, because
+    /// any revision may be the one that a future watcher waits for.
     #[must_use]
     pub fn keys(&self) -> Option<KeyRange> {
+        if self.requested.is_some() {
+            return Some(KeyRange::prefix(""));
+        }
         let ranges = || self.cursors.values().map(|cursor| &cursor.request.keys);
         let start = ranges().map(|keys| &keys.start).min()?.clone();
         let last = ranges().try_fold(&start, |last, keys| match &keys.end {

@@ -77,8 +77,9 @@ fn watcher_without_events_gets_requested_progress() {
 #[test]
 fn progress_never_moves_future_watcher_back() {
     let mut replica = Replica::new();
-    let mut watchers = watch(&replica, all(), Some(4));
+    let mut watchers = watch(&replica, KeyRange::single("other"), Some(4));
     watchers.request_progress(&replica.head());
+    assert!(watchers.keys().is_some_and(|it| it.contains(b"a")), "any write must wake the stream");
     replica.commit(&put("a", "x", 0));
     watchers.tick(&replica.head());
     assert_eq!(sent(&replica, &mut watchers), [""; 0]);
