@@ -1,8 +1,8 @@
 //! The Holdfast node: the metadata store on a host from `holdfast-host`, with its HTTP API and the `holdfast` command
 //! line.
 //!
-//! Depend on this crate to run the metadata store inside your program. To replicate only your own state machine, use
-//! `holdfast-host`, which is much smaller.
+//! Most programs should depend on the crate `holdfast`, which replicates your own state machine. Its feature `broker` embeds
+//! the metadata store. Use this crate if that store needs etcd's API or additional Raft groups.
 //!
 //! # Features
 //!

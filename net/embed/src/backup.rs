@@ -80,8 +80,8 @@ impl Builder {
     /// a cluster, or that lists only other members, so the setting can stay. It does take effect again if every member
     /// loses its directory.
     ///
-    /// Log time and remembered request ids continue from the backup. The [index](crate::Context::index) jumps to the
-    /// time in microseconds, so with a correct clock it also exceeds the indexes that were lost.
+    /// Log time and remembered request ids continue from the backup. The [index](crate::Context::index) jumps ahead
+    /// with the time, so with a correct clock it also exceeds the indexes that were lost.
     ///
     #[doc = example!(
         "let file = directory.path().join(\"counter.backup\");",

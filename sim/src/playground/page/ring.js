@@ -79,11 +79,13 @@ function drawMessages(state, nodes, time, options) {
     const share = progressOf(message, time, options.least), isLost = message.flight === null;
     if (share >= 1 || (isLost && !isCut(state, message.node, message.to))) return [];
     const isReply = message.accepts !== null, [x, y] = along(message.node, message.to, nodes.length, isLost ? share * 0.3 : share, isReply ? 7 : 4);
+    const [x1, y1] = centre(message.node, nodes.length), [x2, y2] = centre(message.to, nodes.length), degrees = Math.atan2(y2 - y1, x2 - x1) * 180 / Math.PI;
     const open = () => inspect(message, nodes, options);
     const onkeydown = event => { if (event.key === "Enter") open(); };
     return shape("g", { class: `${message.family} ${isReply ? "reply" : ""} ${message.accepts === false ? "rejects" : ""}`, transform: `translate(${x} ${y})`,
       tabindex: 0, role: "button", "data-kind": message.kind, onpointerdown: open, onkeydown },
       shape("title", {}, headingOf(message, nodes)), shape("circle", { r: 11, class: "target" }), shape("circle", { r: message.family === "beat" ? 4 : 6 }),
+      shape("path", { d: "M0,-4 L6,0 L0,4 z", fill: "currentColor", transform: `rotate(${degrees}) translate(${message.family === "beat" ? 5 : 7})` }),
       shape("text", {}, isReply ? message.accepts ? "+" : "\u2212" : ""));
   }));
 }
