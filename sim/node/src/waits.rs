@@ -3,9 +3,11 @@
 
 use crate::check::quorum::truth;
 use crate::clients::{self, GROUPS, access::Method};
+use crate::focus::Feature;
 use crate::nemesis::network_fault;
 use crate::slots::{self, Slot};
 use crate::world::{MILLISECOND, World, sleep};
+use futures_util::future::join_all;
 use holdfast_consensus::Micros;
 use holdfast_env::{Pending, Wait};
 use holdfast_sim::choices::{Actor, Stream};
@@ -15,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 const KINDS: &[(&str, u64)] =
-    &[("none", 30), ("conflict", 50), ("revocation", 16), ("election", 2), ("membership", 2)];
+    &[("none", 30), ("conflict", 50), ("revocation", 16), ("election", 2), ("membership", 5)];
 /// At most one delay starts in each period, whose number is its place on a tape.
 const PERIOD: Micros = 10 * MILLISECOND;
 /// The pause for each wait of each method, so that frequent ones do not crowd out the others.
@@ -93,7 +95,7 @@ async fn disturb(world: &Rc<World>, slot: Slot, call: Option<Slot>) {
         "membership" => {
             let members = || world.ledger.borrow().metadata.members();
             let (old, operator) = (members(), world.waits.borrow_mut().operator.take());
-            let kind = slot.pick("change", &["join", "leave", "replace", "drain"]);
+            let kind = slot.pick("change", &["join", "join", "leave", "replace"]);
             let is_asked = operator.is_some_and(|it| it.send(Slot { kind, ..slot }).is_ok());
             if is_asked && until(world, || members() != old).await {
                 world.mark("membership-inside-a-wait");
@@ -113,11 +115,14 @@ async fn disturb(world: &Rc<World>, slot: Slot, call: Option<Slot>) {
             // The same decisions draw the same names, whatever the method.
             let same = Slot { is_plain: true, is_large: false, aim: None, ..call.unwrap_or(slot) };
             let own = GROUPS.iter().find(|it| it.1.iter().any(|it| it.has(same.kind)));
-            let used = setup.used.get(slot.draw("feature") % setup.used.len().max(1));
-            let Some(feature) = own.map(|it| it.0).or(used.copied()) else { return };
-            for kind in slot.pick("conflict", &clients::conflicts(feature)) {
-                clients::call(world, Slot { kind, ..same }).await;
-            }
+            let conflict = async |feature: &Feature| {
+                for kind in slot.pick("conflict", &clients::conflicts(*feature)) {
+                    clients::call(world, Slot { kind, ..same }).await;
+                }
+            };
+            // A duty may rely on anything.
+            let features = own.map_or(&setup.focus[..], |it| std::slice::from_ref(&it.0));
+            join_all(features.iter().map(&conflict)).await;
             world.mark("conflict-inside-a-wait");
         }
     }

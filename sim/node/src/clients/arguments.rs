@@ -2,7 +2,7 @@
 
 use super::request::Request;
 use super::{access, topics};
-use crate::check::entries::after;
+use crate::check::entries::{after, latest_estimate};
 use crate::check::rights::{Caller, Level, Right, has_administrator, token_record};
 use crate::slots::Slot;
 use crate::world::World;
@@ -51,8 +51,8 @@ fn edge(request: &Request, slot: &Slot) -> Option<&'static [&'static str]> {
     edges.find(|it| has(it[0]) && !has(it[5])).map(|it| &it[..])
 }
 
-/// Half of a user's calls take their keys from an [`edge`]. Half of the others prefer a key whose last change their node has not applied, or else one that only
-/// etcd's API can have written.
+/// Half of a user's calls take their keys from an [`edge`]. Half of the others prefer a key whose last change their node
+/// has not applied, or else one that is about to expire, or one that only etcd's API can have written.
 pub(super) fn generate<T>(request: &Request, slot: &Slot, draw: impl FnOnce(&mut Draw) -> T) -> T {
     let (setup, log) = (&request.world.setup, &request.world.ledger.borrow().metadata);
     if let Some(names) = slot.one_in("on an edge", 2).then(|| edge(request, slot)).flatten() {
@@ -64,7 +64,10 @@ pub(super) fn generate<T>(request: &Request, slot: &Slot, draw: impl FnOnce(&mut
     let is_large = |key: &&[u8]| {
         log.value(key, log.end()).is_some_and(|it| key.len() > 256 || it.1.len() > 64 << 10)
     };
-    let mut hot = missed.chain(KEYS[3..].iter().map(|it| it[2].as_bytes()).filter(is_large));
+    let now = latest_estimate(log, request.world.now());
+    let main = KEYS[3..].iter().map(|it| it[2].as_bytes());
+    let due = main.clone().filter(|key| log.latest().expires(key).is_some_and(|at| at <= now));
+    let mut hot = missed.chain(due).chain(main.filter(is_large));
     let hot = hot.find_map(|key| KEYS[3..].iter().find(|it| it[2].as_bytes() == key));
     slot.generate(log, hot.filter(|_| slot.one_in("hot", 2)).unwrap_or(names), draw)
 }

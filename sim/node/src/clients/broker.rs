@@ -123,12 +123,14 @@ impl Records for Counts {
     }
 }
 
-/// Delivers a part of a batch, even if its sender has died. Some batches are late, and their responses are lost.
+/// Delivers a part of a batch, even if its sender has died. Many batches are slow, and some responses are lost.
 async fn deliver(world: Rc<World>, batch: Batch, response: oneshot::Sender<u64>) {
     let Some(target) = world.machines.iter().find(|it| it.name == batch.to) else { return };
     let is_late = world.is_turbulent() && target.random().is_multiple_of(8);
     let response = Some(response).filter(|_| !is_late);
-    sleep(target.random() % if is_late { 500 * MILLISECOND } else { 5 * MILLISECOND }).await;
+    let is_slow = world.is_turbulent() && !world.setup.seed.is_multiple_of(3);
+    sleep(target.random() % if is_late || is_slow { 500 * MILLISECOND } else { 5 * MILLISECOND })
+        .await;
     let count = batch.records.end.saturating_sub(batch.records.start).min(1 + target.random() % 16);
     let copies = target.copies.borrow().clone();
     let receive =

@@ -4,6 +4,7 @@
 
 use super::GROUPS;
 use crate::check::ledger::Step;
+use crate::check::quorum::truth;
 use crate::focus::Feature;
 use crate::slots::{self, Slot};
 use crate::world::executor::ProcessId;
@@ -34,12 +35,18 @@ enum Moment {
     Diverges(Term),
     /// The node does not run the streams group, which exists.
     MissesStreams,
+    /// The node believes that it leads this term, but has lost its quorum.
+    Isolated(Term),
 }
 
 fn moment(world: &World, machine: &Machine) -> Option<Moment> {
     let (node, ledger) = (machine.node()?, world.ledger.borrow());
     if node.published().replica.as_ref().is_none_or(|replica| replica.contact.is_none()) {
         return machine.process().map(Moment::Started);
+    }
+    let is_alone = || truth(world).groups[0].replicas[machine.number].contact_at < world.now();
+    if let Some(term) = node.published().led_term().filter(|_| is_alone()) {
+        return Some(Moment::Isolated(term));
     }
     let last = node.published().replica.as_ref()?.durable;
     let other = ledger.metadata.step(last.index.0).filter(|it| it.entry.id != last);

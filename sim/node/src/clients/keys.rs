@@ -124,6 +124,9 @@ fn draw(request: &Request, slot: &Slot) -> Vec<Write> {
         }
         Method::Put => {
             let mut put = generate(request, slot, Store::draw);
+            // Many TTLs end at the same half second, so that one entry expires several keys.
+            let to_grid = 500 - request.world.now() / MILLISECOND % 500;
+            put.ttl_ms = put.ttl_ms.map(|it| if slot.one_in("aligned", 2) { to_grid } else { it });
             arguments::identify(request, slot, &put.key, &mut put.value);
             Write::Put(put)
         }

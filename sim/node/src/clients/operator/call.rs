@@ -3,6 +3,7 @@
 use super::Command;
 use crate::check::ensure;
 use crate::check::ledger::Log;
+use crate::check::placement::on_rebalanced;
 use crate::check::quorum::truth;
 use crate::check::rights::{Level, Right};
 use crate::clients::calls::Call;
@@ -51,10 +52,13 @@ impl Call for Operation {
         let (partition, of) = slot.pick("partition", &rows);
         let of = slot.pick("move", &[of, of, 0, u64::MAX]);
         let command = match Method::of(slot) {
-            Method::ChangeMember if slot.one_in("leads", 6) => {
+            Method::ChangeMember if slot.one_in("leads", 3) => {
                 // The timers are too short for a leader on the distant machine.
                 let near = &world.machines[slot.target % (world.machines.len() - 1)];
-                Command::Lead(if flag { name } else { near.name.clone() })
+                // Naming the node that believes that it leads moves nothing.
+                let own = Some(&world.machines[request.machine]).filter(|it| it.leads());
+                let to = own.filter(|_| !slot.one_in("moves", 6)).or((!flag).then_some(near));
+                Command::Lead(to.map_or(name, |it| it.name.clone()))
             }
             Method::ChangeMember => Command::Change(
                 name.clone(),
@@ -155,7 +159,9 @@ impl Operation {
                 let truth = truth(&request.world);
                 let mut replicas = request.world.machines.iter().zip(&truth.groups[0].replicas);
                 replicas.any(|(it, replica)| {
-                    it.name == *name && replica.leads_at + truth.slack >= request.begun
+                    it.name == *name
+                        && replica.leads_at + truth.slack >= request.begun
+                        && replica.contact_at + truth.lease + truth.slack >= request.begun
                 }) && says("leader", name.clone().into())
             }
             Command::Drain { node, .. } => {
