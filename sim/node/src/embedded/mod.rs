@@ -196,19 +196,19 @@ async fn change(world: &World, mut call: Slot) {
     until(world, call.kind, async || {
         call.variant += 1;
         let result = send(world, pick(&enabled(world), call.variant), call).await?;
-        let (after, voted) = (seat(world, machine), before.is_some_and(|it| it.1));
-        let is_done = match call.kind {
-            "remove" if after.is_none() => return Ok(()),
+        match (call.kind, seat(world, machine)) {
+            ("remove", None) => Ok(()),
             // The leader may not have noticed the loss yet.
-            "replace" if after == before => return Err(format!("no change: {result:?}").into()),
-            kind => kind != "remove" && after.is_some_and(|it| it.1 == (voted || kind == "join")),
-        };
-        if result.is_ok() && !is_done {
-            world.fail("embedded-call", format!("{call:?} turns {before:?} into {after:?}"));
+            ("replace", after) if after == before => Err(format!("no change: {result:?}").into()),
+            _ => result,
         }
-        result
     })
     .await;
+    // The history learns of a committed entry only when a member applies it.
+    let votes = call.kind == "join" || before.is_some_and(|it| it.1);
+    let is_done =
+        || seat(world, machine).map(|it| it.1) == (call.kind != "remove").then_some(votes);
+    until(world, call.kind, async || Ok(is_done().then_some(()).ok_or("it has no effect")?)).await;
     machine.is_enabled.set(call.kind != "remove");
     world.mark("embedded-members-changed");
 }
