@@ -125,16 +125,23 @@ pub(crate) fn is_balanced(log: &Log, at: u64) -> bool {
 
 pub(super) fn on_goals(world: &World, log: &Log) -> Result<(), String> {
     let runs = |at| log.record("partitions", at)["rebalance"] == true;
-    // A new leader first hears from the members, so an election is no excuse.
-    let since =
-        world.now().saturating_sub(2 * service_time(world) + world.truth.borrow().lease + SECOND);
-    let first = calm_since(world, log).or_else(|| {
-        present_since(world, log, since).filter(|_| world.truth.borrow().is_faultless(since))
-    });
-    if let Some(first) = first.filter(|_| runs(log.end() - 1) && !runs(log.end())) {
-        world.mark("rebalanced");
+    if let Some(first) = calm_since(world, log).filter(|_| runs(log.end() - 1) && !runs(log.end()))
+    {
         let is_done = (first..log.end()).any(|at| runs(at) && is_balanced(log, at));
         ensure!(is_done, "a rebalance has ended with {:?}", log.latest().assignments());
+    }
+    Ok(())
+}
+
+/// Checks a rebalance that is reported as done. A new leader first hears from the members, so an election is no excuse.
+pub(crate) fn on_rebalanced(world: &World, log: &Log, begun: Micros) -> Result<(), String> {
+    let since = begun.saturating_sub(2 * service_time(world));
+    if let Some(first) =
+        present_since(world, log, since).filter(|_| truth(world).is_faultless(since))
+    {
+        world.mark("rebalanced");
+        let is_done = (first..=log.end()).any(|at| is_balanced(log, at));
+        ensure!(is_done, "a rebalance leaves {:?}", log.latest().assignments());
     }
     Ok(())
 }

@@ -161,9 +161,9 @@ pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), Stri
     let [metadata, streams] = [Survivor::read(machine, 0)?, Survivor::read(machine, 1)?];
     let mut consent =
         Consent { others_are_lost: false, accept_loss: drill.slot.one_in("accepts", 4) };
-    let mut fuses = [20, 50, 150, 150].into_iter();
+    let mut fuses = vec![150, 150, 60, 20];
     let (record, folder) = loop {
-        let fuse = if consent.others_are_lost { fuses.next() } else { None };
+        let fuse = fuses.last().filter(|_| consent.others_are_lost);
         machine.disk().set_fuse(fuse.map(|most| 1 + machine.random() % most));
         let failed = machine.disk().counts().failed;
         (0..machine.random() % 3).for_each(|_| plan_failure(machine));
@@ -178,7 +178,10 @@ pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), Stri
                 consent.accept_loss = true
             }
             Some(Err(why)) => return Err(format!("the recovery fails: {why}")),
-            None => world.mark("recovery-interrupted"),
+            None => {
+                fuses.pop();
+                world.mark("recovery-interrupted");
+            }
         }
     };
     ensure!(consent.others_are_lost, "a recovery ran without consent");

@@ -4,7 +4,7 @@ use super::Drill;
 use crate::check::availability::silence;
 use crate::check::finish::{self, is_placed, members};
 use crate::check::membership::SILENCE;
-use crate::check::quorum::truth;
+use crate::check::quorum::{service_time, truth};
 use crate::clients::broker::Activity;
 use crate::clients::operator::{
     self, Command, change, drain, leave, move_one, resume, set_rule, start_empty, voters,
@@ -172,6 +172,7 @@ impl Drill<'_> {
         let child =
             json!({ "name": "data-1", "partitions": self.voters, "link": { "parent": "data-2" } });
         create_topic(self.request(), &child).await.ok();
+        sleep(2 * service_time(world)).await;
         if slot.one_in("new leader", 2) {
             self.transfer(self.other()).await;
         }

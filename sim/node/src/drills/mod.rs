@@ -97,15 +97,13 @@ impl<'a> Drill<'a> {
 }
 
 /// Gives the brokers a topic and takes an export, so that a disaster finds records and a backup in place.
-pub(crate) async fn before_disaster(world: Rc<World>) {
+pub(crate) async fn before_disaster(world: &Rc<World>) {
     let new = serde_json::json!({ "name": "data-precious", "partitions": 4 });
-    for machine in (0..world.setup.nodes).cycle().take_while(|_| world.is_turbulent()) {
-        sleep(SECOND / 10).await;
-        let request = || Request::by_owner(&world, machine, Need::Recent);
-        if incidents::create_topic(request(), &new).await.is_ok()
-            && !world.records.borrow().is_empty()
-            && execute(request(), Export::with_pause(&world, 0)).await.is_ok()
-        {
+    let request = || Request::by_owner(world, 0, Need::Recent);
+    while world.now() < world.setup.duration / 2 {
+        let is_created = incidents::create_topic(request(), &new).await.is_ok();
+        sleep(SECOND / 5).await;
+        if is_created && execute(request(), Export::with_pause(world, 0)).await.is_ok() {
             return;
         }
     }

@@ -26,7 +26,7 @@ pub(super) async fn run(drill: &Drill<'_>) {
     eventually(world, ("progress", 10 * SECOND), &write).await;
     sleep(SECOND / 2).await;
     // What the peers remember outlasts their restart. They store it every ten seconds, and when they stop.
-    let peers = slot.pick("peers", &["run", "run", "are slow", "crash", "restart", "are late"]);
+    let peers = slot.pick("peers", &["run", "restart", "are slow", "crash", "restart", "are late"]);
     let others = || members(world).filter(|it| it.number != machine.number);
     if peers == "crash" {
         sleep(11 * SECOND).await;

@@ -55,8 +55,10 @@ pub(crate) async fn run(world: &Rc<World>, slot: Option<Slot>) {
 
 /// Draws a corruption, and waits until the replica is healthy again. The members must not change meanwhile.
 pub(crate) async fn corrupt(world: &Rc<World>, number: u64) {
-    // The first one on an idle cluster usually needs a replacement.
-    let weight = |kind| if number == 10 && kind == "last-segment" { 40 } else { 0 };
+    // The first one on an idle cluster usually needs a replacement, and the second ends in a refusal.
+    let weight = |kind| {
+        30 * u64::from(matches!((number, kind), (10, "last-segment") | (11, "foreign-file")))
+    };
     let kinds = Vec::from_iter(KINDS.iter().map(|it| (it.0, it.1 + weight(it.0))));
     let Some(slot) = slots::draw(world, (Stream::Act, Actor::World), number, &kinds) else {
         return;
@@ -69,7 +71,8 @@ pub(crate) async fn corrupt(world: &Rc<World>, number: u64) {
     let is_minority = voters(world).len() > 2 && (streams == 0 || streams > 2);
     // Until a divergence is detected, clients would read the wrong state.
     let is_exposed = world.is_turbulent() && slot.kind == "diverged-store";
-    if is_minority && !is_exposed && !machine.is_scarred.get() && victim.is_healthy(world).is_ok() {
+    let is_intact = !machine.is_scarred.get() || slot.kind == "last-segment";
+    if is_minority && !is_exposed && is_intact && victim.is_healthy(world).is_ok() {
         machine.may_fail.set(true);
         let what =
             format!("{} in group {} after `{}`", machine.name, GROUPS[victim.group], slot.kind);

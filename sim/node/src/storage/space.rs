@@ -12,11 +12,17 @@ use holdfast_log::{Disk, DiskFile, Mode};
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::{Consistency, Context, Need, Service};
 
-/// True if the keys took so much of the budget that the quota, about a fifth of it, may reject a request.
-pub(crate) fn may_be_at_quota(request: &Request) -> bool {
-    let keys = request.world.ledger.borrow().metadata.scan("", request.floor);
-    let bytes: u64 = keys.iter().map(|(_, value)| value.len() as u64).sum();
-    request.world.setup.disk_budget.is_some_and(|budget| bytes >= budget / 8)
+/// The size of the clients' keys and events, each with its overhead.
+fn live_bytes(world: &World, index: u64) -> u64 {
+    let ledger = world.ledger.borrow();
+    let keys = ledger.metadata.scan("", index).into_iter().map(|it| it.0.len() + it.1.len());
+    let events = ledger.streams.latest().streams().values().flat_map(|it| &it.events);
+    keys.chain(events.map(|it| it.value.len())).map(|it| it as u64 + 60).sum()
+}
+
+/// True if they take so much of the budget that the quota, about a fifth of it, may reject a request.
+pub(crate) fn may_be_at_quota(Request { world, floor, .. }: &Request) -> bool {
+    world.setup.disk_budget.is_some_and(|budget| live_bytes(world, *floor) >= budget / 8)
 }
 
 /// The budget is only a setting, or the volumes also have no more space than that.
@@ -68,13 +74,14 @@ async fn fill_and_delete(filler: &Filler<'_>, budget: u64) -> Result<(), String>
         Request { need: Need::Current, ..filler.request() }.send(enable).await.ok();
     }
     let has_history = world.ledger.borrow().metadata.latest().revision().is_some();
+    let live = live_bytes(world, filler.request().floor);
+    let mut count = filler.keys_in((budget / 10).saturating_sub(live));
     // The history of these writes would not fit.
     filler.write((0..keys / 4).map(|it| it % 4)).await?;
-    filler.write(0..keys / 10).await?;
-    let (exported, written) = tokio::join!(filler.export(200), filler.write(0..keys / 10));
+    filler.write(0..count).await?;
+    let (exported, written) = tokio::join!(filler.export(200), filler.write(0..count));
     exported.and(written)?;
 
-    let mut count = keys / 10;
     while !filler.put(count).await.is_err_and(|it| it.kind == Kind::DiskFull) {
         count += 1;
         ensure!(count < keys / 3, "no quota stops the keys at a third of the budget");
