@@ -50,7 +50,8 @@ pub(super) fn are_served(
         return Ok(());
     };
     let found = directory(world, row, &row.owner).map(|it| number(&it, RECORDS));
-    if lost.stamp.incarnation == row.stamp.incarnation {
+    // The restored cluster may have completed a move that was in progress.
+    if lost.stamp.incarnation <= row.stamp.incarnation && lost.forced_at == row.forced_at {
         let copies =
             machine.copies.borrow().as_ref().map(|it| it.of(&row.topic.name, row.partition));
         let is_open = copies.unwrap_or_default().iter().any(|it| it.state().is_writable());
@@ -65,8 +66,12 @@ pub(super) fn are_served(
             "{name} is not reported missing"
         );
     } else {
-        let placement = format!("-m{:x}.0-", row.stamp.incarnation);
-        let has_survived = survivors.iter().any(|it| it.0.contains(&placement));
+        let started = world.ledger.borrow().metadata.model(row.stamp.incarnation).assignments();
+        let source = started.iter().find(|it| (it.topic.incarnation, it.partition) == partition);
+        let has_survived = source.into_iter().chain([row]).any(|it| {
+            let placement = format!("-m{:x}.0-", it.stamp.incarnation);
+            survivors.iter().any(|it| it.0.contains(&placement))
+        });
         ensure!(
             has_survived || found <= Some(Some(0)),
             "{name} is served from a copy that had moved away"
