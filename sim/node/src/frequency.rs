@@ -1,6 +1,6 @@
 //! Reports how often a campaign's calls succeed and its marks are reached.
 
-use holdfast_sim_node::{MARKS, Run, generated_methods};
+use holdfast_sim_node::{MARKS, Run, embedded_methods, generated_methods};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A method or a mark is rare if a smaller percentage of the seeds reaches it.
@@ -21,7 +21,8 @@ pub(crate) struct Frequency {
 impl Frequency {
     pub(crate) fn new() -> Self {
         let marks = Counts::from_iter(MARKS.iter().map(|it| (*it, 0)));
-        let seeds_by_method = generated_methods().map(|it| (it, 0)).collect();
+        let seeds_by_method =
+            generated_methods().chain(embedded_methods()).map(|it| (it, 0)).collect();
         Self {
             seeds: 0,
             seeds_by_mark: marks.clone(),

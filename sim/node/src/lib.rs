@@ -13,12 +13,13 @@
 //! | `focus` | the features on which a seed spends its calls |
 //! | `nemesis`, `waits` | faults at random times, on events, and inside operations |
 //! | `storage` | disk errors, corruption and its remedies |
-//! | `drills` | situations that a seed plays out after the faults, with exact expectations |
+//! | `drills` | situations that random faults seldom produce |
 //!
 //! This crate has no stable interface.
 #![forbid(unsafe_code)]
 
 mod check;
+#[macro_use]
 mod clients;
 mod drills;
 mod embedded;
@@ -34,6 +35,7 @@ mod waits;
 mod world;
 
 pub use clients::generated_methods;
+pub use embedded::embedded_methods;
 pub use marks::MARKS;
 pub use run::{Run, Source, log_prefix, run};
 pub use shrink::shrink;

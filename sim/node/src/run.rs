@@ -75,6 +75,7 @@ fn then(first: Rc<World>, setup: Setup) -> Rc<World> {
     world.executor.trace(first.executor.hash());
     let marks = first.marks.take().into_iter().filter(|it| it.0.starts_with("embedded-"));
     world.marks.borrow_mut().extend(marks);
+    world.calls.borrow_mut().extend(first.calls.take());
     world
 }
 
@@ -84,6 +85,9 @@ async fn script(world: Rc<World>) {
     if world.setup.is_prepared {
         clients::prepare::run(world).await;
     }
+    if world.setup.is_doomed {
+        drills::before_disaster(world).await;
+    }
     world.spawn(nemesis::run(shared()));
     world.spawn(copies::audit(shared()));
     (0..world.machines.len()).for_each(|it| world.spawn(membership::audit_votes(shared(), it)));
@@ -91,7 +95,6 @@ async fn script(world: Rc<World>) {
         tokio::join!(clients::run(shared()), operator::run(shared(), 10), drills::under_load(world))
     };
     let doom = async {
-        world.spawn(drills::before_disaster(shared()));
         sleep(world.setup.duration.saturating_sub(world.now() + SECOND / 10)).await;
         // Without a committed entry there is nothing to lose.
         world.ledger.borrow().metadata.end() > 0

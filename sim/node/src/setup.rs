@@ -45,12 +45,6 @@ pub(crate) struct Setup {
     pub(crate) upgrade_at: Micros,
     /// During the faults, all jobs of one kind are late on one machine: its number, the kind and the delay.
     pub(crate) lag: (usize, &'static str, Micros),
-    /// Brokers in other processes hold leases.
-    pub(crate) has_leases: bool,
-    /// Clients create users.
-    pub(crate) has_users: bool,
-    /// Clients enable revision history and use it.
-    pub(crate) has_history: bool,
     /// The permanent extra latency of the last machine.
     pub(crate) distance: Micros,
     pub(crate) segment_bytes: u64,
@@ -86,11 +80,15 @@ impl Setup {
         let focus = focus::draw(choices, turn);
         let needs_three = share(turn, &["corruption", "distance", "wiped-founder"]) > 0;
         let sizes = &[3, 3, 3, 3, 3, 3, 4, 5, 1, 2][..if needs_three { 8 } else { 10 }];
+        // Each replica of a full quota costs much processor time.
+        let sizes = if share(turn, &["quota", "quota-with-history"]) > 0 { &[3] } else { sizes };
         let nodes = choices.choose("nodes", (1, 5), sizes);
         let nodes = usize::try_from(nodes).expect("it is at most five");
         let stretch = choices.choose("stretch", (1, 10), &[1, 1, 1, 1, 1, 1, 3]);
         let mut used = focus::used(choices, &focus);
-        used.retain(|it| *it != Feature::History || focus.contains(it) || share(turn, &["quota"]) == 0);
+        used.retain(|it| {
+            *it != Feature::History || focus.contains(it) || share(turn, &["quota"]) == 0
+        });
         used.extend((share(turn, &["quota-with-history"]) > 0).then_some(Feature::History));
         let snapshot_entries =
             choices.choose("snapshot-entries", (5, 8192), &[8192, 8192, 12, 30, 100]);
@@ -130,9 +128,6 @@ impl Setup {
                 LAGS[choices.among("lag", LAGS)].0,
                 choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
             ),
-            has_leases: used.contains(&Feature::Brokers),
-            has_users: used.contains(&Feature::Access),
-            has_history: used.contains(&Feature::History),
             distance: choices.choose("distance-micros", (0, SECOND), distances),
             segment_bytes: segment_kib << 10,
             is_large: choices.chance("large", 150),

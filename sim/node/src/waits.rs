@@ -101,7 +101,7 @@ async fn disturb(world: &Rc<World>, slot: Slot, call: Option<Slot>) {
                 world.mark("membership-inside-a-wait");
             }
         }
-        "revocation" if setup.has_users => {
+        "revocation" if setup.uses(Feature::Access) => {
             let methods = [
                 Method::SetRole,
                 Method::SetRole,
@@ -122,8 +122,12 @@ async fn disturb(world: &Rc<World>, slot: Slot, call: Option<Slot>) {
             };
             // A duty may rely on anything.
             let features = own.map_or(&setup.focus[..], |it| std::slice::from_ref(&it.0));
+            let ends = || [0, 1].map(|group| world.ledger.borrow().log(group).end());
+            let (before, released) = (ends(), world.now() + DELAY_MAX);
             join_all(features.iter().map(&conflict)).await;
-            world.mark("conflict-inside-a-wait");
+            if ends() != before && world.now() < released {
+                world.mark("conflict-inside-a-wait");
+            }
         }
     }
 }

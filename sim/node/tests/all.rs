@@ -20,7 +20,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 fn a_seed_and_its_tape_give_the_same_run_and_another_seed_does_not() {
     let first = run(&Source::Seed(1));
     assert_eq!(first.violation, None);
-    assert!(first.marks.contains_key("key-written"), "{:?}", first.marks);
+    assert!(first.calls.len() > 20, "{:?}", first.calls);
     let tape = Tape::parse(&first.tape.render()).expect("a tape");
     assert_eq!(run(&Source::Tape(tape)).hash, first.hash);
     let other = run(&Source::Seed(2));
@@ -43,7 +43,7 @@ fn the_tapes_of_past_faults_hold_every_property() {
 #[test]
 fn embedded_hosts_survive_an_upgrade_a_divergence_and_a_restore() {
     let text = "holdfast-tape 1\nsetup: seconds=1\nsetup c100: embedded\n\
-        op c100 60: kind=once\nop c101 62: kind=backup\n";
+        op c100 60: kind=host-once\nop c101 62: kind=host-backup\n";
     let run = run(&Source::Tape(Tape::parse(text).expect("a tape")));
     assert_eq!(run.violation, None);
     for mark in ["embedded-upgraded", "embedded-diverged", "embedded-restored"] {
@@ -95,8 +95,6 @@ fn a_cluster_survives_its_quota_and_bit_flips_in_an_open_store() {
         assert!(marks.iter().all(|it| run.marks.contains_key(it)), "{text}{:?}", run.marks);
     }
 }
-
-
 
 /// The public methods of the service that are not requests, and what they do instead.
 const PLUMBING: &[(&str, &str)] = &[

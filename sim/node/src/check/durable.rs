@@ -16,16 +16,18 @@ use std::fmt::Display;
 
 /// Recovering a log is too slow for each acknowledgement, so one in this many is checked.
 const SAMPLED: u64 = 64;
-/// So is verifying a store. After this many changes by one process, only one in eight is checked in full.
-const CHECKED_IN_FULL: u64 = 32;
+/// So is verifying a store. After this many commits by one process, one in eight is checked.
+const CHECKED_IN_FULL: u64 = 16;
 const FILES: &[&str] = &["identity", "formed", "promise", "log/", "snap/", STORE_FILE];
 
 /// What the directory of one replica held when it last changed.
 #[derive(Default)]
 pub(super) struct Durable {
     generation: u64,
-    changes: (Option<ProcessId>, u64),
-    /// The files were not read at their last change, because they may have been corrupt or were not sampled.
+    commits: (Option<ProcessId>, u64),
+    /// The store was not read at its last commit, and may have moved on.
+    is_store_old: bool,
+    /// The files were not read at their last change, because they may have been corrupt.
     is_unknown: bool,
     /// The names of its files, and the start of the store, which each commit rewrites.
     names: Vec<String>,
@@ -85,12 +87,6 @@ impl Durable {
         {
             return Ok(());
         }
-        let count = if self.changes.0 == machine.process() { self.changes.1 + 1 } else { 0 };
-        self.changes = (machine.process(), count);
-        self.is_unknown = count > CHECKED_IN_FULL && count % 8 != 0;
-        if self.is_unknown && !is_due {
-            return Ok(());
-        }
         let is_same = |old: &Identity| {
             identity.as_ref().is_some_and(|new| {
                 new == old || new.member == old.member && old.state != IdentityState::Formed
@@ -107,8 +103,7 @@ impl Durable {
             "has {names:?}, but its identity is {identity:?}"
         );
         let Some(identity) = identity else { return Ok(()) };
-        if superblock != self.superblock && !self.is_unknown {
-            self.superblock = superblock;
+        if superblock != self.superblock && self.samples_store(machine) {
             let options = StoreOptions {
                 group: GROUPS[group],
                 ..StoreOptions::small(identity.cluster, identity.epoch)
@@ -132,8 +127,15 @@ impl Durable {
         let snapshots =
             names.iter().filter_map(|it| it.strip_suffix(".snap")?.split_once('-')?.0.parse().ok());
         self.snapshot = snapshots.max().unwrap_or(0);
-        (self.names, self.identity) = (names, Some(identity.clone()));
+        (self.names, self.superblock, self.identity) = (names, superblock, Some(identity.clone()));
         self.check_order(world, at, &identity)
+    }
+
+    fn samples_store(&mut self, machine: &Machine) -> bool {
+        let count = if self.commits.0 == machine.process() { self.commits.1 + 1 } else { 0 };
+        self.commits = (machine.process(), count);
+        self.is_store_old = count > CHECKED_IN_FULL && count % 8 != 0;
+        !self.is_store_old
     }
 
     fn check_order(
@@ -200,6 +202,7 @@ impl Durable {
             .is_some_and(|it| it.member == status.member && it.state == IdentityState::Formed);
         // After a failed sync the store may be rebuilt, and the status follows later.
         let has_store = status.applied.durable.index <= store.index
+            || self.is_store_old
             || machine.is_excused(crate::world::world().now());
         ensure!(
             is_own && has_store && status.snapshot.0 <= *snapshot,

@@ -123,7 +123,7 @@ pub(crate) async fn put(request: &Request) -> Result<u64, String> {
 }
 
 pub(crate) async fn append(request: Request) -> Result<(), String> {
-    let failure = streams::append(request, streams::NAMES[0]).await?;
+    let failure = streams::append(request).await;
     failure.map_or(Ok(()), |it| Err(format!("an append fails: {}", it.message)))
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Intents {
     /// The partitions that may move, and those whose moves may be aborted: any, or the one with this number.
     pub(crate) moves: BTreeSet<(String, u32)>,
     pub(crate) aborts: BTreeSet<((String, u32), Option<u64>)>,
+    /// The directories that the operator has moved to the trash by mistake.
+    pub(crate) misplaced: BTreeSet<String>,
     pub(crate) rebalance: bool,
     /// What may be revoked: `tokens/HASH`, `logins/USER` and `leases/FENCE/INSTANCE`.
     pub(crate) revocations: BTreeSet<String>,

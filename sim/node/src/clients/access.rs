@@ -9,6 +9,7 @@ use super::{streams, topics};
 use crate::check::rights::{
     Caller, Claim, LOGIN_NOTE, Right, has_administrator, has_password, texts, token_record,
 };
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
@@ -218,7 +219,7 @@ impl Call for Access {
             method,
             name,
             roles: roles[..slot.pick("roles", &[1, 1, 1, 2, 2, 0])].to_vec(),
-            administrator: world.setup.has_users && slot.one_in("administrator", 4),
+            administrator: world.setup.uses(Feature::Access) && slot.one_in("administrator", 4),
             flag,
             grants: grants(slot),
             lasts_s: slot.one_in("expires", 2).then(|| slot.pick("lasts", &[0, 1, 1, 3, u64::MAX])),

@@ -4,6 +4,7 @@ use super::request::Request;
 use super::{access, topics};
 use crate::check::entries::{after, latest_estimate};
 use crate::check::rights::{Caller, Level, Right, has_administrator, token_record};
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::World;
 use bytes::Bytes;
@@ -58,7 +59,7 @@ pub(super) fn generate<T>(request: &Request, slot: &Slot, draw: impl FnOnce(&mut
     if let Some(names) = slot.one_in("on an edge", 2).then(|| edge(request, slot)).flatten() {
         return slot.generate(log, names, draw);
     }
-    let has_long_keys = setup.has_history && setup.seed % 3 == 1;
+    let has_long_keys = setup.uses(Feature::History) && setup.seed % 3 == 1;
     let names = &KEYS[slot.pick("keys", if has_long_keys { &[0, 1, 2, 2] } else { &[0, 0, 1] })];
     let missed = after(log, request.applied).flat_map(|it| &it.1.changes).map(Change::name);
     let is_large = |key: &&[u8]| {

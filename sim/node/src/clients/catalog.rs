@@ -276,13 +276,18 @@ impl Query {
             let me: &Owner = owners.find(|it| it.volume.to_string() == volume)?;
             let found =
                 read["value"]["partitions"].as_array()?.iter().find(|it| it["placed"] == placed);
+            let dir = Place::of(&wanted(it, me).next()?).dir();
+            let is_misplaced = request.world.intents.borrow().misplaced.contains(&dir);
+            if is_misplaced && found.is_some_and(|it| it["missing"] == true) {
+                row["missing"] = json!(true);
+            }
             // A directory may be created or written at any time, and a faulty disk may fail to show it.
             let (found, owns) = (found.map_or(&Value::Null, |it| &it["here"]), *me == it.owner);
             let is_sound = !request.world.machines[request.machine].is_excused(request.begun);
             let is_written = is_sound && owns && self.written.contains(&placed);
             let empty =
                 !is_written && (found["empty"] == true || is_sound && !name.starts_with("data"));
-            let here = json!({ "owns": owns, "dir": Place::of(&wanted(it, me).next()?).dir(), "empty": empty });
+            let here = json!({ "owns": owns, "dir": dir, "empty": empty });
             row["here"] = if is_written || !found.is_null() { here } else { Value::Null };
         }
         let right = Right::topic(Level::Read, name).or(Right::Member);

@@ -210,7 +210,7 @@ async fn attempt(
         Ok(responses.map(|it| it.map(|done| json(&done))).collect())
     };
     let (result, log) = (request.send(send).await, &request.world.ledger.borrow().metadata);
-    result.iter().for_each(|_| request.succeeded());
+    result.iter().flatten().flatten().take(1).for_each(|_| request.succeeded());
     let violation = || {
         let first = || writes.iter().find_map(|it| it.proposal().violation(log.model(0)));
         (writes.len() > 256).then_some(Kind::TooLarge).or_else(first)

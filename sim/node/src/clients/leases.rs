@@ -9,6 +9,7 @@ use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually, members};
 use crate::check::ledger::Log;
 use crate::check::rights::{Level, Right};
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, World, world};
 use holdfast_consensus::{MemberId, Micros};
@@ -67,7 +68,7 @@ pub(crate) async fn finish(world: &Rc<World>) {
         }
         Ok(())
     };
-    if world.setup.has_leases {
+    if world.setup.uses(Feature::Brokers) {
         eventually(world, ("broker-leases", WITHIN), forget_all).await;
     }
 }
@@ -129,7 +130,7 @@ impl Call for Lease {
         let changed =
             NODES.iter().find(|it| state(request.applied, it) != state(request.floor, it));
         let node = changed.filter(|_| !slot.one_in("any broker", 4)).map_or(node, |it| *it);
-        let node = if request.world.setup.has_leases { node } else { "none" };
+        let node = if request.world.setup.uses(Feature::Brokers) { node } else { "none" };
         let holder = Self::of_holder(request, Method::of(slot), node);
         let odd = [None, Some(1_999), Some(2_509), Some(3_600_000), Some(3_600_001)];
         let rival = json!({

@@ -37,6 +37,9 @@ pub(crate) const FAMILY: Family = Family {
     call: |world, slot| Box::pin(call(world, slot)),
 };
 
+/// A job that waits for a permit stays on the stack of the simulator.
+const NESTED_MAX: usize = 8;
+
 impl Method {
     const fn uses_cursor(self) -> bool {
         matches!(self, Self::ReplaceCursor | Self::AdvanceCursor | Self::DropCursor)
@@ -157,12 +160,16 @@ impl Use {
     }
 
     fn run(&self, machine: &Machine) -> Result<(), String> {
+        if world().executor.depth() > NESTED_MAX {
+            return Ok(());
+        }
         let (kind, disk, place) = (Method::of(&self.slot), machine.disk(), Place::of(&self.copy));
         // An operator moves an empty copy to the trash by mistake. The node must restore it.
         if kind == Method::Misplace && !self.copy.topic.name.starts_with("data") {
             let [from, to] = ["topics", "trash"].map(|it| format!("{DATA_DIR}/data/{it}"));
             let moved = disk.rename(&format!("{from}/{place}"), &format!("{to}/{place}"));
             let moved = moved.and_then(|()| disk.sync_dir(&from)).and_then(|()| disk.sync_dir(&to));
+            world().intents.borrow_mut().misplaced.insert(place.dir());
             tracing::debug!("misplaced {place}: {moved:?}");
         }
         let cursor = || self.partitions.plane().cursor(&self.copy, &self.child).ok().flatten();

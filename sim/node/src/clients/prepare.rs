@@ -33,7 +33,7 @@ fn missing(world: &World) -> Vec<&'static str> {
 /// Makes one call for each thing that is missing. Returns false if nothing is.
 async fn round(world: &Rc<World>) -> bool {
     let data = missing(world).into_iter().map(|method| call(world, Slot::plain(world, method)));
-    let users = (0..access::USERS.len()).filter(|_| world.setup.has_users);
+    let users = (0..access::USERS.len()).filter(|_| world.setup.uses(Feature::Access));
     let users =
         users.map(|caller| access::enroll(world, Slot { caller, ..Slot::plain(world, "") }));
     let (data, users) = tokio::join!(join_all(data), join_all(users));

@@ -207,7 +207,7 @@ impl Request {
             Caller::Certificate(..) => "certificate",
             Caller::Member => "member",
         };
-        *self.world.calls.borrow_mut().entry((method, caller)).or_default() += 1;
+        self.world.count(method, caller);
     }
 
     /// The same for the method of its slot.

@@ -61,7 +61,10 @@ impl Call for Write {
         let (version, bytes) =
             log.latest().streams().get(NAMES[1]).map_or((0, 0), |it| (it.version, it.bytes()));
         let setup = &request.world.setup;
-        let is_long = slot.is_large || setup.has(Feature::Streams) && setup.turn.is_multiple_of(2);
+        let is_long = slot.is_large
+            || setup.has(Feature::Streams)
+                && setup.turn.is_multiple_of(2)
+                && setup.disk_budget.is_none();
         let fills = is_long && version <= 1_100 && slot.one_in("fills", 2);
         slot.generate(log, &NAMES, |draw| {
             let name = if fills { NAMES[1].to_owned() } else { draw.name() };
@@ -276,14 +279,14 @@ impl Write {
 }
 
 /// Appends one event, and creates the stream for the next attempt if it is missing. Returns the error, if any.
-pub(crate) async fn append(request: Request, name: &'static str) -> Result<Option<Error>, String> {
-    let write = |operation| Write::new(&request, name.to_owned(), operation);
+pub(crate) async fn append(request: Request) -> Option<Error> {
+    let write = |operation| Write::new(&request, NAMES[0].to_owned(), operation);
     let append = Append { events: vec!["e".into()], ..Append::default() };
     match execute(request.clone(), write(StreamOperation::Append(append))).await {
         Err(error) if error.kind == Kind::NotFound => {
             let create = Write { creates: true, ..write(Alter(Change::default())) };
-            Ok(execute(request.clone(), create).await.err().or(Some(error)))
+            execute(request.clone(), create).await.err().or(Some(error))
         }
-        result => Ok(result.err()),
+        result => result.err(),
     }
 }

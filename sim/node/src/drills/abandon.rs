@@ -6,15 +6,11 @@ use crate::check::finish::{self, members};
 use crate::check::quorum::GROUPS;
 use crate::clients::operator::{Command, voters};
 use crate::clients::request::{Request, json};
-use crate::clients::streams;
 use holdfast_service::{Consistency, Context, Need, Service};
 
 pub(super) async fn run(drill: &Drill<'_>) -> Result<(), String> {
     let world = drill.world;
-    let append = async |machine| {
-        let request = Request::by_owner(world, machine, Need::Recent);
-        streams::append(request, streams::NAMES[0]).await?.map_or(Ok(()), |it| Err(it.message))
-    };
+    let append = async |at| finish::append(Request::by_owner(world, at, Need::Recent)).await;
     drill.retry(async || append(drill.machine.number).await).await;
     finish::settle(world).await;
     world.ledger.borrow_mut().is_closed = true;

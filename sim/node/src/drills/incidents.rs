@@ -49,18 +49,33 @@ impl Drill<'_> {
                 return members(world).filter(|it| it.leads()).for_each(|it| world.stop(it));
             }
             "false-alarm" | "lost-volume" => return self.declare_lost().await,
-            "live-member" => operator::lose(world, machine.number, &slot).await,
+            "live-member" => {
+                let is_live = truth(world).works(0, machine.number, world.now());
+                operator::lose(world, machine.number, &slot).await;
+                return self.mark_if(is_live);
+            }
             "wiped-founder" => return operator::replace(world, voters(world)[0], &slot).await,
             "two-departures" => self.two_departures().await,
-            "absent-voter" => self.absent_voter().await,
-            "unfit-newcomer" => self.unfit_newcomer().await,
+            "absent-voter" => return self.absent_voter().await,
+            "unfit-newcomer" => return self.unfit_newcomer().await,
             "limits" => self.limits().await,
             "day-passed" => self.next_day().await,
             "idle-ttl" => self.idle_ttl().await,
-            "streams-election" => self.streams_election().await,
+            "streams-election" => return self.streams_election().await,
             other => unreachable!("there is no incident {other}"),
         }
         world.mark(slot.kind);
+    }
+
+    fn mark_if(&self, has_happened: bool) {
+        if has_happened {
+            self.world.mark(self.slot.kind);
+        }
+    }
+
+    /// Without a working leader, nothing decides on the incident.
+    fn is_led(&self) -> bool {
+        members(self.world).any(|it| truth(self.world).works(0, it.number, self.world.now()))
     }
 
     /// Starts a number of calls, one in each period of milliseconds.
@@ -141,13 +156,13 @@ impl Drill<'_> {
         command
             .insist(world, SECOND * if is_lost { 6 } else { slot.pick("outage", &[2, 3]) })
             .await;
+        self.mark_if(is_lost || self.is_led());
         if is_lost {
             drain(world, machine.number, true).await;
         }
         machine.down_until.set(0);
         sleep(2 * SECOND * u64::from(!is_lost)).await;
         resume(world, machine.number).await;
-        world.mark(slot.kind);
     }
 
     /// While all voters drain, partitions get no owners. Generated calls can then afford as many as the limit allows.
@@ -155,7 +170,9 @@ impl Drill<'_> {
         let world = self.world;
         self.delete_topics().await;
         join_all(voters(world).into_iter().map(|it| drain(world, it, false))).await;
-        self.calls((40, 30), async |slot| topics::any_call(world, slot).await).await;
+        for variant in 0..40 {
+            topics::any_call(world, Slot { variant, ..self.slot }).await;
+        }
         // Duplicates and calls that have timed out may still take effect.
         sleep(SECOND).await;
         self.delete_topics().await;
@@ -212,6 +229,7 @@ impl Drill<'_> {
         sleep(if is_silent { 7 * SECOND / 2 } else { SECOND }).await;
         set_rule(world, "join", json!("voter")).await;
         sleep(3 * SECOND / 2).await;
+        self.mark_if(self.is_led());
         machine.down_until.set(0);
         change(world, learner, Join { name: learner.name.clone(), votes: true }).await;
     }
@@ -254,6 +272,7 @@ impl Drill<'_> {
         }
         let join = Join { name: machine.name.clone(), votes: false };
         Command::Change(machine.name.clone(), join).insist(world, 3 * SECOND / 2).await;
+        self.mark_if(self.is_led());
         machine.is_enabled.set(false);
         world.cut_power(machine);
     }
@@ -303,6 +322,11 @@ impl Drill<'_> {
             let at = slot.pick("side", &[machine, self.other()]).number;
             match slot.variant {
                 1 => self.isolate(machine, 12 * SECOND).await,
+                30 if !world.is_turbulent()
+                    && truth(world).works(1, self.other().number, world.now()) =>
+                {
+                    finish::keeps_healthy_streams(world, self.other()).await
+                }
                 it if it % 4 == 0 => {
                     drop(finish::put(&Request::by_owner(world, at, self.request().need)).await)
                 }
@@ -319,6 +343,13 @@ impl Drill<'_> {
     /// The operator tries to abandon the streams while their group elects a leader.
     async fn streams_election(&self) {
         let world = self.world;
+        // The election must fit into the time for which the nodes are polled.
+        if world.setup.network_latency > 5 * MILLISECOND
+            || world.setup.disk_latency > 2 * MILLISECOND
+        {
+            return;
+        }
+        world.mark(self.slot.kind);
         self.retry(async || finish::append(self.request()).await).await;
         finish::until_calm(world).await;
         let leader = truth(world).groups[1].leader().expect("the group works");

@@ -1,7 +1,7 @@
 //! The program that embeds a host. It makes each call, and checks the result against the documentation.
 
-use super::Outcome;
 use super::app::{Append, Data};
+use super::{Method, Outcome};
 use crate::check::broken;
 use crate::slots::Slot;
 use crate::world::World;
@@ -129,29 +129,42 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
     }
 
     async fn serve(&self, call: Slot) -> Outcome {
+        self.call(call).await.inspect(|()| self.world.count(call.kind, "embedder"))
+    }
+
+    async fn call(&self, call: Slot) -> Outcome {
         let (world, host) = (self.world, self.host.with_timeout(timeout(call)));
         let (name, known) =
             (&world.machines[call.target % world.machines.len()].name, world.history().steps.len());
         let copy = |it: &A| data(it).clone();
-        let (least, data) = match (call.kind, self.plain(call)) {
-            ("read", Some(plain)) => (known, plain.read(Data::clone, timeout(call)).await?),
-            ("read", None) => (known, host.read(copy).await?),
-            ("read-stale", _) => (0, host.read_stale(copy).await?),
-            ("wait", _) => {
+        let (least, data) = match (Method::of(&call), self.plain(call)) {
+            (Method::Read, Some(plain)) => (known, plain.read(Data::clone, timeout(call)).await?),
+            (Method::Read, None) => (known, host.read(copy).await?),
+            (Method::ReadStale, _) => (0, host.read_stale(copy).await?),
+            (Method::Wait, _) => {
                 host.wait_for(move |it| data(it).ids.len() > known).await?;
                 (known + 1, self.inner.view().read(copy))
             }
-            ("subscribe", _) => return self.subscribe(&host, known).await,
-            ("backup", _) => return self.backup(&host, known).await,
-            ("status", _) => return self.status(),
-            ("ready", _) => return Ok(host.ready().await?),
-            ("join", _) => return Ok(host.join(name).await?),
-            ("join-as-learner", _) => return Ok(host.join_as_learner(name).await?),
-            ("remove", _) => return Ok(host.remove(name).await?),
-            ("replace", _) => return Ok(host.replace(name).await?),
-            ("transfer", _) => return Ok(host.transfer(name).await?),
-            ("stop", _) => return Ok(host.stop().await?),
-            _ => return self.write(&host, call).await,
+            (Method::Subscribe, _) => return self.subscribe(&host, known).await,
+            (Method::Backup, _) => return self.backup(&host, known).await,
+            (Method::Status, _) => return self.status(),
+            (Method::Ready, _) => return Ok(host.ready().await?),
+            (Method::Join, _) => return Ok(host.join(name).await?),
+            (Method::JoinAsLearner, _) => return Ok(host.join_as_learner(name).await?),
+            (Method::Remove, _) => return Ok(host.remove(name).await?),
+            (Method::Replace, _) => return Ok(host.replace(name).await?),
+            (Method::Transfer, _) => return Ok(host.transfer(name).await?),
+            (Method::Stop, _) => return Ok(host.stop().await?),
+            (
+                Method::Execute
+                | Method::Once
+                | Method::Retry
+                | Method::Reuse
+                | Method::Oversized
+                | Method::Fenced
+                | Method::InTask,
+                _,
+            ) => return self.write(&host, call).await,
         };
         check!(self, (call, least, &data), "reads a stale or wrong state" unless world.history().has(&data, least),);
         Ok(())
@@ -163,24 +176,28 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
         let needs = call.pick("needs", &[0, 0, 0, 1, 2, 3]).min(A::VERSION);
         let new = Append { id, term, needs, ..Append::default() };
         let mut known = sent.iter().rev().filter(|it| it.needs <= A::VERSION);
-        match (call.kind, known.nth(call.pick("request", &[0, 0, 1, 3, 6, 12, 20])).cloned()) {
-            ("retry", Some(earlier)) => earlier,
-            ("reuse", Some(earlier)) => Append { request: earlier.request, ..new },
-            ("once", _) => {
+        match (
+            Method::of(&call),
+            known.nth(call.pick("request", &[0, 0, 1, 3, 6, 12, 20])).cloned(),
+        ) {
+            (Method::Retry, Some(earlier)) => earlier,
+            (Method::Reuse, Some(earlier)) => Append { request: earlier.request, ..new },
+            (Method::Once, _) => {
                 sent.push(Append { request: Some(id.into()), ..new });
                 sent[sent.len() - 1].clone()
             }
-            ("in-task", _) => {
+            (Method::InTask, _) => {
                 Append { request: call.pick("request", &[None, Some(id.into())]), ..new }
             }
-            ("oversized", _) => Append { padding: "x".repeat(1 << 20), ..new },
+            (Method::Oversized, _) => Append { padding: "x".repeat(1 << 20), ..new },
             _ => new,
         }
     }
 
     async fn write(&self, host: &Host<A>, call: Slot) -> Outcome {
         let (world, version, start) = (self.world, host.status().version, self.world.now());
-        let is_fenced = matches!(call.kind, "fenced" | "in-task");
+        let method = Method::of(&call);
+        let is_fenced = matches!(method, Method::Fenced | Method::InTask);
         let leadership = self.leadership.borrow().clone().filter(|_| is_fenced);
         let append = self.draw(call, leadership.as_ref().map(Leadership::term));
         let Append { id, request, term, needs, .. } = &append;
@@ -195,8 +212,8 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
                 None => host.execute(&append).await,
             }
         };
-        let result = match (call.kind, &leadership, self.plain(call)) {
-            ("execute", _, Some(plain)) => {
+        let result = match (method, &leadership, self.plain(call)) {
+            (Method::Execute, _, Some(plain)) => {
                 let result = plain.execute(&append, timeout(call)).await;
                 Ok(result.inspect_err(|it| {
                     if !matches!(it, CallError::Unknown(_)) {
@@ -204,7 +221,7 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
                     }
                 })?)
             }
-            ("fenced", Some(it), _) => it.execute(&append).await,
+            (Method::Fenced, Some(it), _) => it.execute(&append).await,
             (_, Some(it), _) => it.run_until_lost(execute).await.ok_or("the term has ended")?,
             _ => execute.await,
         };
@@ -214,11 +231,11 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
                 ErrorKind::Unknown => (true, is_repeated),
                 ErrorKind::Unavailable => (true, true),
                 // Such a command is encoded without names, which needs the same build everywhere.
-                ErrorKind::OlderMember if call.kind == "oversized" => {
+                ErrorKind::OlderMember if method == Method::Oversized => {
                     (host.status().members.iter().any(|it| it.version != Some(A::VERSION)), true)
                 }
                 ErrorKind::OlderMember => (version < Some(*needs), true),
-                ErrorKind::Invalid => (call.kind == "oversized", false),
+                ErrorKind::Invalid => (method == Method::Oversized, false),
                 ErrorKind::Conflict => (
                     request.is_some()
                         && world.history().steps.iter().any(|it| is_rival(&it.append)),

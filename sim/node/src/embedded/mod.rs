@@ -18,13 +18,34 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Its decisions have their own places on the tape.
 pub(crate) const ACTOR: Actor = Actor::Client(99);
-const WRITES: &[(&str, u64)] =
-    &[("execute", 20), ("once", 30), ("retry", 30), ("reuse", 8), ("oversized", 1)];
-const LEADER: &[(&str, u64)] = &[("fenced", 10), ("in-task", 10), ("transfer", 2), ("stop", 1)];
-const READS: &[(&str, u64)] =
-    &[("read", 8), ("read-stale", 1), ("wait", 2), ("subscribe", 4), ("backup", 2)];
-const CHANGES: &[(&str, u64)] =
-    &[("join", 2), ("join-as-learner", 2), ("remove", 2), ("replace", 2)];
+
+methods! {
+    Execute "host-execute" 20,
+    Once "host-once" 30,
+    Retry "host-retry" 30,
+    Reuse "host-reuse" 8,
+    Oversized "host-oversized" 1,
+    Fenced "host-fenced" 10,
+    InTask "host-in-task" 10,
+    Transfer "host-transfer" 2,
+    Stop "host-stop" 1,
+    Read "host-read" 8,
+    ReadStale "host-read-stale" 1,
+    Wait "host-wait" 2,
+    Subscribe "host-subscribe" 4,
+    Backup "host-backup" 2,
+    Join "host-join" 2,
+    JoinAsLearner "host-join-as-learner" 2,
+    Remove "host-remove" 2,
+    Replace "host-replace" 2,
+    Status "host-status" 0,
+    Ready "host-ready" 0,
+}
+
+/// The methods of an embedded host that can succeed.
+pub fn embedded_methods() -> impl Iterator<Item = &'static str> {
+    Method::ALL.iter().map(|it| it.0).filter(|it| *it != Method::Oversized.name())
+}
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 type Inbox = mpsc::UnboundedSender<(Slot, oneshot::Sender<Outcome>)>;
@@ -82,7 +103,7 @@ pub(crate) fn on_commit(world: &World, entries: &[Entry]) {
 }
 
 pub(crate) fn stop(world: &World, machine: &Machine) {
-    drop(send(world, machine, Slot::plain(world, "stop")));
+    drop(send(world, machine, Slot::plain(world, Method::Stop.name())));
 }
 
 impl World {
@@ -125,8 +146,8 @@ async fn until(world: &World, what: &str, mut attempt: impl AsyncFnMut() -> Outc
     world.check("embedded-progress", done.map_err(|_| format!("`{what}` fails: {last}")));
 }
 
-async fn on_each(world: &World, kinds: &[&'static str]) {
-    for kind in kinds {
+async fn on_each(world: &World, methods: &[Method]) {
+    for kind in methods.iter().map(|it| it.name()) {
         for machine in enabled(world) {
             until(world, kind, async || send(world, machine, Slot::plain(world, kind)).await?)
                 .await;
@@ -143,12 +164,13 @@ pub(crate) async fn script(world: Rc<World>) {
     sleep(SECOND / 2).await;
     world.spawn(crate::nemesis::run(Rc::clone(world)));
     let results = RefCell::new(Vec::new());
-    let client = async |number, period, kinds| {
+    let client = async |number, period, [first, last]: [Method; 2]| {
+        let kinds = &Method::ALL[first as usize..=last as usize];
         let mut slots =
             Slots::new(world, (Stream::Op, Actor::Client(number)), (period, 1000), kinds)
                 .with_idle(1);
         while let Some(call) = slots.next().await {
-            if kinds == CHANGES {
+            if first == Method::Join {
                 change(world, call).await;
             } else {
                 results.borrow_mut().push(send(world, pick(&enabled(world), call.machine), call));
@@ -157,13 +179,13 @@ pub(crate) async fn script(world: Rc<World>) {
     };
     tokio::join!(
         biased;
-        client(99, 15 * MILLISECOND, WRITES),
-        client(100, 15 * MILLISECOND, READS),
-        client(101, 40 * MILLISECOND, LEADER),
-        client(102, 500 * MILLISECOND, CHANGES),
+        client(99, 15 * MILLISECOND, [Method::Execute, Method::Oversized]),
+        client(100, 15 * MILLISECOND, [Method::Read, Method::Backup]),
+        client(101, 40 * MILLISECOND, [Method::Fenced, Method::Stop]),
+        client(102, 500 * MILLISECOND, [Method::Join, Method::Replace]),
         sleep(world.setup.duration - world.now()),
     );
-    on_each(world, &["status", "once", "read"]).await;
+    on_each(world, &[Method::Status, Method::Once, Method::Read]).await;
     for mut result in results.take() {
         until(world, "a call of the workload", async || {
             (&mut result).await.map_or(Ok(()), |_| Ok(()))
@@ -178,39 +200,44 @@ pub(crate) async fn script(world: Rc<World>) {
 
 /// Repeats a change on different members until it succeeds. A removed machine does not return.
 async fn change(world: &World, mut call: Slot) {
-    on_each(world, &["ready"]).await;
+    on_each(world, &[Method::Ready]).await;
+    let method = Method::of(&call);
     let spare = &world.machines[world.machines.len() - 1];
-    let joins = call.kind.starts_with("join");
+    let joins = matches!(method, Method::Join | Method::JoinAsLearner);
     let machine = if joins { spare } else { pick(&enabled(world), call.target) };
     if machine.may_fail.get() || !joins && world.history().members.voters.len() < 3 {
         return;
     }
     let before = seat(world, machine);
-    if call.kind == "replace" {
+    if method == Method::Replace {
         world.replace_files(machine, BTreeMap::new());
         machine.bootstraps.set(false);
     }
     machine.is_enabled.set(true);
-    machine.may_fail.set(call.kind == "remove");
+    machine.may_fail.set(method == Method::Remove);
     call.target = machine.number;
     until(world, call.kind, async || {
         call.variant += 1;
         let result = send(world, pick(&enabled(world), call.variant), call).await?;
-        match (call.kind, seat(world, machine)) {
-            ("remove", None) => Ok(()),
+        match (method, seat(world, machine)) {
+            (Method::Remove, None) => Ok(()),
             // The leader may not have noticed the loss yet.
-            ("replace", after) if after == before => Err(format!("no change: {result:?}").into()),
+            (Method::Replace, after) if after == before => {
+                Err(format!("no change: {result:?}").into())
+            }
             _ => result,
         }
     })
     .await;
     // The history learns of a committed entry only when a member applies it.
-    let votes = call.kind == "join" || before.is_some_and(|it| it.1);
+    let votes = method == Method::Join || before.is_some_and(|it| it.1);
     let is_done =
-        || seat(world, machine).map(|it| it.1) == (call.kind != "remove").then_some(votes);
+        || seat(world, machine).map(|it| it.1) == (method != Method::Remove).then_some(votes);
     until(world, call.kind, async || Ok(is_done().then_some(()).ok_or("it has no effect")?)).await;
-    machine.is_enabled.set(call.kind != "remove");
-    world.mark("embedded-members-changed");
+    machine.is_enabled.set(method != Method::Remove);
+    if seat(world, machine) != before {
+        world.mark("embedded-members-changed");
+    }
 }
 
 /// A member diverges, another one is recovered alone, and a new cluster starts from a backup. Power fails meanwhile.
@@ -221,7 +248,7 @@ async fn disasters(world: &World) {
     if world.history().members.voters.len() >= 3 && !is_plain(world) {
         shared.diverges.set(Some(members[1].number));
         until(world, "the comparison of the states", async || {
-            send(world, survivor, Slot::plain(world, "once")).await??;
+            send(world, survivor, Slot::plain(world, Method::Once.name())).await??;
             if members[1].is_enabled.get() { Err("a diverged member runs".into()) } else { Ok(()) }
         })
         .await;
@@ -245,7 +272,7 @@ async fn disasters(world: &World) {
             machine.may_fail.set(false);
             machine.is_enabled.set(true);
         }
-        on_each(world, &["read", "retry", "execute"]).await;
+        on_each(world, &[Method::Read, Method::Retry, Method::Execute]).await;
         let Some((count, _)) = *shared.backup.borrow() else { return };
         if shared.is_restored.replace(true) {
             return world.mark("embedded-restored");

@@ -127,13 +127,6 @@ pub(super) async fn full_disks(filler: &Filler<'_>) -> Result<(), String> {
             machine.disk().set_budget(Some(machine.disk().used()));
         }
     };
-    for _ in 0..40 {
-        fill();
-        if put("filler", 60_000).await.is_err_and(|it| it.kind == Kind::DiskFull) {
-            world.mark("full-disks");
-            break;
-        }
-    }
     let renew = async move |service: &Service, mut cx: Context| {
         service.renew_key(&cx, "held".to_owned(), held, 1_000 * ttl).await?;
         if let Some(lease) = alive {
@@ -141,6 +134,15 @@ pub(super) async fn full_disks(filler: &Filler<'_>) -> Result<(), String> {
         }
         service.get(&cx, b"held", Consistency::Linearizable).await.map(drop)
     };
+    for _ in 0..40 {
+        fill();
+        if put("filler", 60_000).await.is_err_and(|it| it.kind == Kind::DiskFull) {
+            world.mark("full-disks");
+            break;
+        }
+        // Filling may take longer than the TTL. The renewals that follow must succeed.
+        filler.request().send(renew).await.ok();
+    }
     for _ in 0..ttl + 2 {
         fill();
         // Leadership may be moving to a member that had space a moment ago.

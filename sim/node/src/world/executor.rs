@@ -214,6 +214,11 @@ impl Executor {
         self.call.borrow().as_deref().copied()
     }
 
+    /// The number of tasks that are being polled. All but one of them block.
+    pub(crate) fn depth(&self) -> usize {
+        self.tasks.borrow().values().filter(|it| it.future.is_none()).count()
+    }
+
     /// The task that was polled last.
     pub(crate) fn task(&self) -> u64 {
         self.task.get()

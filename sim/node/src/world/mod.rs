@@ -185,6 +185,11 @@ impl World {
         }
     }
 
+    /// Counts a successful call.
+    pub(crate) fn count(&self, method: &'static str, caller: &'static str) {
+        *self.calls.borrow_mut().entry((method, caller)).or_default() += 1;
+    }
+
     /// Counts a coverage mark.
     pub(crate) fn mark(&self, name: &'static str) {
         assert!(crate::MARKS.contains(&name), "{name} is not a listed mark");

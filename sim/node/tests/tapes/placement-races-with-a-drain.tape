@@ -2,7 +2,7 @@ holdfast-tape 1
 # A placement pass that was planned before a drain commits after the drain has reported that it is done.
 profile default
 setup: snapshot-entries=100 seed=17381914731879682405 seconds=9 network-micros=1000 disk-micros=8000
-  lag-micros=150000 brokers history write-timeout-ms=5000 ready-micros=1000000 doomed cache-kib=256
+  lag-micros=150000 brokers history write-timeout-ms=5000 ready-micros=1000000 cache-kib=256
 op c20 0: after-commits
 op c11 1: kind=leave node=14 caller=44 target=35 variant=104
 op c32 1: kind=put node=13 caller=34 target=51 variant=158

@@ -28,6 +28,7 @@ use crate::check::ledger::{Log, Step};
 use crate::check::quorum::{service_time, truth};
 use crate::check::rights::{Level, Right};
 use crate::check::writes::lease_term;
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::{MILLISECOND, SECOND, World};
 use holdfast_node::error::Error;
@@ -86,7 +87,7 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
     let draw = |need| arguments::request(world, slot, need);
     let latest = |model: &Model| model.revision().ok_or(Rejection::Disabled);
     match Method::of(slot) {
-        Method::EnableHistory if !world.setup.has_history => Ok(()),
+        Method::EnableHistory if !world.setup.uses(Feature::History) => Ok(()),
         Method::EnableHistory => {
             // A line of a tape without further decisions must succeed.
             let is_plain = slot.caller + slot.variant == 0;

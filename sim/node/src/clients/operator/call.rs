@@ -118,12 +118,22 @@ impl Call for Operation {
 
     fn check(&self, request: &Request, result: &Result<Value, Error>) -> Result<(), String> {
         let log = &request.world.ledger.borrow().metadata;
+        if matches!((&self.0, result), (Command::Rebalance, Ok(it)) if it["done"] != false) {
+            request.world.check("placement", on_rebalanced(&request.world, log, request.begun));
+        }
         let is_true = (request.floor..=log.end()).any(|at| match result {
             Ok(response) => response["done"] == false || self.is_done(log, (request, at), response),
             Err(error) => error.kind != Kind::NotFound || self.is_missing(log, at),
         });
         ensure!(is_true, "no state since index {} explains {result:?}", request.floor);
-        if matches!((&self.0, result), (Command::Lead(_), Ok(it)) if it["done"] != false) {
+        let is_elected = || {
+            truth(&request.world).groups[0]
+                .replicas
+                .iter()
+                .any(|it| it.elected_at > Some(request.begun))
+        };
+        if matches!((&self.0, result), (Command::Lead(_), Ok(it)) if it["changed"] == true && is_elected())
+        {
             request.world.mark("leadership-transferred");
         }
         Ok(())

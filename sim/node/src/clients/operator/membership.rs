@@ -215,6 +215,9 @@ pub(crate) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         machine.bootstraps.set(true);
         sleep(2 * SECOND).await;
         machine.bootstraps.set(false);
+        if crate::check::finish::is_ready(machine).is_ok() {
+            world.fail("identity", format!("{name} has lost its state, but serves"));
+        }
         world.mark("wiped-founder");
     } else if slot.one_in("joins by mistake", 2) {
         sleep(slot.duration("waits", (500, 2_500))).await;

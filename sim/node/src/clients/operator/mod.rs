@@ -19,7 +19,7 @@ use serde_json::json;
 use std::rc::Rc;
 
 const KINDS: &[(&str, u64)] = &[
-    ("join", 3),
+    ("join", 6),
     ("leave", 3),
     ("replace", 3),
     ("transfer", 2),
@@ -105,14 +105,14 @@ pub(super) async fn set_rules(world: &Rc<World>, preferred: usize, slot: &Slot) 
         "lease_reads_ms": pick(&[None, Some(100), Some(1_000)], slot.variant),
         "prefer_leaders": Vec::from_iter(slot.variant.is_multiple_of(2).then(|| &world.machines[preferred].name)),
         "keep_tombstones_ms": pick(&[1, 1, 1, 1, 604_800_000], slot.variant),
-        "join": pick(&["ask", "learner", "voter"], slot.caller),
+        "join": pick(&["ask", "learner", "voter", "voter"], slot.caller),
         "replace_after_s": 60,
         "check_owners": slot.machine.is_multiple_of(2),
         "rebalance_on_join": slot.machine.is_multiple_of(3),
         "separate_children": slot.one_in("separate", 2),
         "ready_after_sweep": slot.machine.is_multiple_of(5),
     });
-    if world.setup.has_history {
+    if world.setup.uses(Feature::History) {
         rules["keep_history_ms"] = json!(slot.pick("history", &[Some(1_000), Some(1_000), None]));
     }
     Command::Rules(rules).repeat(world).await;

@@ -48,7 +48,7 @@ pub(crate) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
         moves.extend(running);
         let of = step.pick("move", &[earlier, earlier, row.stamp.incarnation]);
         let (partition, flag) = ((row.topic.name.clone(), row.partition), step.one_in("flag", 5));
-        let command = match step.draw("command") % if running.is_some() { 5 } else { 12 } {
+        let command = match step.draw("command") % if running.is_some() { 4 } else { 12 } {
             0 | 1 => Command::Abort(partition, step.pick("abort", &[None, running, Some(of)])),
             2 => Command::Complete { partition, of, length: 0, forced: flag },
             _ => {
