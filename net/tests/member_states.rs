@@ -25,11 +25,16 @@ const WRITES: i64 = 3;
 type State = (&'static str, bool, fn(&mut Cluster));
 
 const STATES: [State; 10] = [
-    ("stalled", true, |trio| {
+    ("stalled", false, |trio| {
         restart(trio, &[]);
         trio.ready(2);
+        http(trio.port + 2, "PUT", "/v1/kv/filler", b"");
         delay_syncs(trio, FOREVER_MS);
-        write_until_impaired(trio);
+        http(trio.port, "PUT", "/v1/kv/filler", b"");
+        eventually("n3 is impaired although it passes a barrier", || {
+            let read = http(trio.port + 2, "GET", "/v1/kv/filler?level=linearizable", b"");
+            impairment(trio).filter(|_| read.0 == 200)
+        });
     }),
     ("stopping", true, |trio| {
         kill(trio.node(2).pid(), Signal::TERM);
@@ -109,9 +114,13 @@ fn delay_syncs(trio: &Cluster, ms: i64) {
 fn write_until_impaired(trio: &Cluster) {
     eventually("n3 reports that it is impaired", || {
         http(trio.port, "PUT", "/v1/kv/filler", b"");
-        let mut head = lines(trio.port + 2, "GET /livez", "").take_while(|line| !line.is_empty());
-        head.find(|line| line.starts_with("holdfast-impaired"))
+        impairment(trio)
     });
+}
+
+fn impairment(trio: &Cluster) -> Option<String> {
+    let mut head = lines(trio.port + 2, "GET /livez", "").take_while(|line| !line.is_empty());
+    head.find(|line| line.starts_with("holdfast-impaired"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -24,8 +24,8 @@ use std::time::Duration;
 pub type AppMachine<A> = Durable<A, RealDisk>;
 
 impl<A: App> Host<AppMachine<A>> {
-    /// Commits a command through the leader, and returns its reply once it is applied here. The command takes effect
-    /// at most once, even if the leader changes meanwhile.
+    /// Commits a command through the leader, and returns its reply once it is applied here. A member that lags returns
+    /// it after three seconds. The command takes effect at most once, even if the leader changes meanwhile.
     ///
     /// # Errors
     /// [`CallError`] says whether the command may have taken effect.

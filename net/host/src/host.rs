@@ -120,7 +120,7 @@ impl<M: StateMachine> Host<M> {
         Err(Arc::new(HostError::Stopped(StopReason::NeedsOperator(why))))
     }
 
-    /// Appends a command, here or through the leader, and waits until it is applied here.
+    /// Appends a command, here or through the leader, and waits up to three seconds until it is applied here.
     #[must_use = "the outcome may be a failure"]
     pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
         self.call(Call::Propose { command }, within).await

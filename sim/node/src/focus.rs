@@ -44,11 +44,11 @@ pub(crate) fn used(choices: &mut Choices, focus: &[Feature]) -> Vec<Feature> {
         Access, Brokers, Exports, History, Keys, Operations, Remotes, Status, Streams, Topics,
     };
     let share = |feature, of: &Feature| match (feature, *of) {
-        (Topics, Remotes | Operations | Brokers | Exports | Status) | (Keys, Exports | History) => {
-            1000
-        }
+        (Topics, Remotes | Operations | Brokers | Exports | Status)
+        | (Keys, Exports | History)
+        | (Streams, Exports) => 1000,
         (Access, _) => 700,
-        (Streams, Exports | Operations | Status) | (History, Keys | Exports) => 500,
+        (Streams, Operations | Status) | (History, Keys | Exports) => 500,
         (Streams, _) => 150,
         _ => 350,
     };

@@ -52,6 +52,7 @@ pub(crate) fn on_wait(world: &Rc<World>, wait: Wait) -> Option<Pending<()>> {
     tracing::info!("FAULT {} while {who:?} waits at {wait:?}", slot.kind);
     waits.running += 1;
     machine.delayed.update(|it| it + 1);
+    machine.delayed_at.set(now);
     let (shared, number, (done, is_done)) =
         (Rc::clone(world), machine.number, oneshot::channel::<()>());
     world.spawn(async move {

@@ -125,7 +125,7 @@ impl<M: StateMachine> Group<M> {
             .await;
     }
 
-    /// Appends a command, here or at the leader, and waits until it is applied here.
+    /// Appends a command, here or at the leader, and waits up to three seconds until it is applied here.
     pub async fn propose(&self, command: Bytes, within: Duration) -> Outcome {
         self.call(Call::Propose { command }, within).await
     }

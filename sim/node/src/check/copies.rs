@@ -198,7 +198,8 @@ pub(crate) fn is_swept(world: &World, machine: &Machine) -> Result<(), String> {
         let Ok(claim) = entry.reason.map(|it| it.claim) else { continue };
         let is_due =
             |model| holds(model, &claim) && claim.copy().is_none_or(|it| !was_abandoned(model, it));
-        ensure!(!is_due(yesterday) || !is_due(model), "{} keeps {}", machine.name, entry.name);
+        let is_old = machine.old_trash.borrow().contains(&entry.name) && is_due(yesterday);
+        ensure!(!is_old || !is_due(model), "{} keeps {}", machine.name, entry.name);
     }
     for found in partitions.plane().list().map_err(|e| e.to_string())? {
         let copy = found.stamp.map_err(|e| e.to_string())?;

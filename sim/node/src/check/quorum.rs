@@ -227,8 +227,9 @@ impl Truth {
                 let why =
                     published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone());
                 let files = || machine.disk().list(&format!("{}/log", Machine::directory(group)));
-                why.is_some_and(|it| it.contains("exceeds its share"))
-                    && files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
+                why.is_some_and(|it| {
+                    it.contains("exceeds its share") || it.contains("another segment")
+                }) && files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
                     && (world.is_turbulent() || !self.works(group, machine.number, world.now()))
             };
             if (0..GROUPS.len()).any(is_full) {

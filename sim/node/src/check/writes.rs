@@ -94,6 +94,7 @@ pub(crate) fn lease_term(log: &Log, id: LeaseId, index: u64) -> Option<(u64, u64
 pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
     let log = streams.unwrap_or(metadata);
     let Some(step) = log.step(log.end()) else { return };
+    world.commits[usize::from(streams.is_some())].notify_one();
     if streams.is_some() {
         let before = log.model(log.end() - 1);
         for (name, new) in step.model.streams() {
@@ -113,7 +114,6 @@ pub(super) fn on_commit(world: &World, metadata: &Log, streams: Option<&Log>) {
             }
         }
     } else {
-        world.commits.notify_one();
         world.check("expiry", on_keys(world, log, step));
     }
 }

@@ -163,6 +163,7 @@ fn grants(slot: &Slot) -> Vec<String> {
     };
     let others = [
         ("write:keys:a/*", 3),
+        ("read:keys:*", 3),
         ("read:cluster", 3),
         ("read:export", 4),
         ("admin:cluster", 20),

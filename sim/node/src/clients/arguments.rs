@@ -172,6 +172,10 @@ pub(super) fn transaction(request: &Request, slot: &Slot) -> Transaction {
         let [then, otherwise] = [0, 1].map(branch);
         Transaction { compare, then, otherwise }
     });
+    if slot.one_in("one operation", 3) {
+        let then = it.then.into_iter().chain(it.otherwise).take(1).collect();
+        it = Transaction { then, ..Transaction::default() };
+    }
     for operation in it.then.iter_mut().chain(&mut it.otherwise) {
         match operation {
             Operation::Put { key, value, .. } => identify(request, slot, key, value),

@@ -61,7 +61,8 @@ fn methods(world: &World, features: &[Feature]) -> Vec<(&'static str, u64)> {
         let share = u64::from(features.contains(feature) && setup.uses(*feature))
             * if setup.has(*feature) { 4_000 } else { 1_000 };
         for family in *families {
-            let total = family.period * family.methods.iter().map(|it| it.1).sum::<u64>();
+            let total = family.period.min(100 * MILLISECOND)
+                * family.methods.iter().map(|it| it.1).sum::<u64>();
             rates.extend(family.methods.iter().map(|it| (it.0, share * SECOND * it.1 / total)));
         }
     }
@@ -121,27 +122,36 @@ fn burst(
 /// Each kind of entry but a configuration then rests, so that frequent kinds do not crowd out the others.
 async fn next_commit(
     world: &World,
+    group: usize,
     rests: &mut BTreeMap<&[Feature], u64>,
 ) -> Option<(usize, u64, &'static [Feature])> {
     loop {
         let left = world.setup.duration.checked_sub(world.now() + SECOND / 2)?;
-        holdfast_env::timeout(Duration::from_micros(left), world.commits.notified()).await.ok()?;
-        let (log, now) = (&world.ledger.borrow().metadata, world.now());
+        holdfast_env::timeout(Duration::from_micros(left), world.commits[group].notified())
+            .await
+            .ok()?;
+        let (ledger, leader) = (world.ledger.borrow(), truth(world).groups[group].leader());
+        let (log, now) = (ledger.log(group), world.now());
         let (step, members) = (log.step(log.end())?, log.members());
         let follows = |it: &&Machine| {
             it.node().is_some()
-                && !it.leads()
+                && Some(it.number) != leader
                 && members.names.values().any(|name| *name == it.name)
         };
-        let rest = rests.entry(dependents(step)).or_default();
+        // A call passes a barrier of the metadata before it turns to the streams.
+        let (features, job, rounds): (&[_], _, _) = match group {
+            0 => (dependents(step), "apply", 1),
+            _ => (&[Feature::Streams, Feature::Exports], "apply-streams", 4),
+        };
+        let rest = rests.entry(features).or_default();
         if let Some(machine) = world.machines.iter().rfind(follows)
             && (*rest <= now || matches!(step.entry.body, Body::Membership(_)))
         {
             let (mut stalls, delay) =
                 (machine.stalls.borrow_mut(), PERIOD + 4 * world.setup.network_latency);
-            let stall = stalls.entry("apply").or_default();
-            (*rest, *stall) = (now + REST, (now + delay).max(*stall));
-            return Some((machine.number, log.end(), dependents(step)));
+            let stall = stalls.entry(job).or_default();
+            (*rest, *stall) = (now + REST, (now + rounds * delay).max(*stall));
+            return Some((machine.number, log.end(), features));
         }
     }
 }
@@ -155,10 +165,15 @@ pub(super) async fn run(world: &Rc<World>, client: usize) {
         let target = next_target(world, &mut last).await?;
         Some((burst(world, (client, world.now() / PERIOD), &world.setup.used, target), last))
     });
-    let commits = stream::unfold(BTreeMap::new(), async |mut rests| {
-        let next = if follows_commits { next_commit(world, &mut rests).await } else { None };
-        let (target, index, features) = next?;
-        Some((burst(world, (client + 1, 4 * index), features, target), rests))
-    });
-    stream::select(moments, commits).for_each_concurrent(None, |it| it.map(drop)).await;
+    let commits = |group| {
+        stream::unfold(BTreeMap::new(), move |mut rests| async move {
+            let next =
+                if follows_commits { next_commit(world, group, &mut rests).await } else { None };
+            let (target, index, features) = next?;
+            Some((burst(world, (client + 1, 4 * index + group as u64), features, target), rests))
+        })
+    };
+    stream::select(moments, stream::select(commits(0), commits(1)))
+        .for_each_concurrent(None, |it| it.map(drop))
+        .await;
 }

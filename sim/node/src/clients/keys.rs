@@ -31,7 +31,7 @@ methods! {
     RenewKey "renew_key" 3,
     Delete "delete" 3,
     DeletePrefix "delete_prefix" 2,
-    Transact "transact" 4,
+    Transact "transact" 8,
     Batch "batch" 2,
 }
 

@@ -63,7 +63,7 @@ impl Call for Write {
         let setup = &request.world.setup;
         let is_long = slot.is_large
             || setup.has(Feature::Streams)
-                && setup.turn.is_multiple_of(2)
+                && !setup.turn.is_multiple_of(4)
                 && setup.disk_budget.is_none();
         let fills = is_long && version <= 1_100 && slot.one_in("fills", 2);
         slot.generate(log, &NAMES, |draw| {
@@ -96,8 +96,10 @@ impl Call for Write {
             }
             let current = draw.model.streams().get(&name).map_or(0, |it| it.incarnation);
             let incarnation = draw.maybe("pinned", 400, |draw| draw.near("incarnation", current));
-            let delete_acknowledged =
-                draw.delete_acknowledged().filter(|_| matches!(operation, Alter(_)) && !is_kept);
+            let delete_acknowledged = draw
+                .delete_acknowledged()
+                .or(creates.then_some(true))
+                .filter(|_| matches!(operation, Alter(_)) && !is_kept);
             Self {
                 incarnation,
                 creates,

@@ -207,9 +207,7 @@ impl Call for Write {
         let outcome = |(read, at)| match self.method {
             Method::CreateTopic => self.create(request, log, read, at),
             Method::AlterTopic => self.alter(log, read, at),
-            Method::AddSchema => {
-                self.add_schema(log, at, oracle::fields(result)["existed"] == true)
-            }
+            Method::AddSchema => self.add_schema(log, at, result),
             Method::Attach => self.attach(log, read, at, result.is_ok()),
             Method::DeleteTopic | Method::Detach => self.remove(request, log, read, at),
         };
@@ -447,11 +445,14 @@ impl Write {
     }
 
     /// A new schema must be compatible with the latest ones in the state that its entry meets.
-    fn add_schema(&self, log: &Log, at: u64, existed: bool) -> Outcome {
+    fn add_schema(&self, log: &Log, at: u64, result: &Result<Value, Error>) -> Outcome {
         let (model, name) = (log.model(at), self.name.clone());
         let WholeTopic { topic, schemas, .. } = existing(model, &name)?;
         require(!self.is_garbled, INVALID)?;
-        if !self.meets_conditions(&format!("\"{}\"", schemas.latest)) {
+        let existed = result.as_ref().is_ok_and(|it| it["existed"] == true);
+        // The node compares schemas in a later state than the one in which it evaluates the conditions.
+        let was_compared = result.as_ref().is_err_and(|it| it.code == INCOMPATIBLE);
+        if !was_compared && !self.meets_conditions(&format!("\"{}\"", schemas.latest)) {
             return Err(("wrong_version".to_owned(), json!({ "schema": schemas.latest })));
         }
         let (old, new) = (width(model, &name), Some(self.schema));

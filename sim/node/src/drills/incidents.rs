@@ -2,6 +2,7 @@
 
 use super::Drill;
 use crate::check::availability::silence;
+use crate::check::copies;
 use crate::check::finish::{self, is_placed, members};
 use crate::check::membership::SILENCE;
 use crate::check::quorum::{service_time, truth};
@@ -208,6 +209,8 @@ impl Drill<'_> {
         // The day of an entry in the trash starts with the first pass that finds it.
         self.create("empty-drill").await;
         self.retry(async || is_placed(self.world)).await;
+        members(self.world)
+            .for_each(|it| it.old_trash.borrow_mut().extend(copies::names(it, "trash")));
         for hours in [23, 2] {
             self.world.executor.skip(hours * HOUR);
             sleep(3 * SECOND / 2).await;

@@ -168,7 +168,7 @@ pub(crate) async fn script(world: Rc<World>) {
         let kinds = &Method::ALL[first as usize..=last as usize];
         let mut slots =
             Slots::new(world, (Stream::Op, Actor::Client(number)), (period, 1000), kinds)
-                .with_idle(1);
+                .with_idle((first != Method::Join).into());
         while let Some(call) = slots.next().await {
             if first == Method::Join {
                 change(world, call).await;

@@ -70,8 +70,12 @@ pub(crate) struct Machine {
     pub(crate) owner: RefCell<Option<Owner>>,
     /// Jobs of these kinds do not start before these times.
     pub(crate) stalls: RefCell<BTreeMap<&'static str, Micros>>,
+    /// What its trash held before the clocks skipped a day.
+    pub(crate) old_trash: RefCell<Vec<String>>,
     /// The number of its tasks that are delayed at a wait.
     pub(crate) delayed: Cell<u64>,
+    /// When such a delay last started.
+    pub(crate) delayed_at: Cell<Micros>,
     pub(super) booted_at: Cell<Micros>,
     /// Microseconds of its clock in a true second.
     rate: u64,
@@ -113,7 +117,9 @@ impl Machine {
             has_power: Cell::new(true),
             owner: RefCell::default(),
             stalls: RefCell::default(),
+            old_trash: RefCell::default(),
             delayed: Cell::new(0),
+            delayed_at: Cell::new(0),
             booted_at: Cell::new(0),
             rate: MILLION - DRIFT_MAX + rng.between(0, 2 * DRIFT_MAX),
             wall_origin: WALL_ORIGIN - SKEW_MAX + rng.between(0, 2 * SKEW_MAX),

@@ -56,8 +56,8 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) network: RefCell<Network>,
     pub(crate) ledger: RefCell<Ledger>,
-    /// Signals each new entry of the metadata.
-    pub(crate) commits: tokio::sync::Notify,
+    /// Signals each new entry of a group.
+    pub(crate) commits: [tokio::sync::Notify; 2],
     pub(crate) truth: RefCell<Truth>,
     pub(crate) steps: RefCell<Steps>,
     pub(crate) writes: RefCell<Writes>,
@@ -104,7 +104,7 @@ impl World {
             setup,
             choices: RefCell::new(choices),
             ledger: RefCell::default(),
-            commits: tokio::sync::Notify::new(),
+            commits: Default::default(),
             writes: RefCell::default(),
             intents: RefCell::default(),
             leases: RefCell::default(),

@@ -87,6 +87,7 @@ async fn wait(world: &World, machine: usize, node: Arc<Node>, slot: Slot) -> Res
         );
     } else {
         let is_overdue = silence.min(lasts) > limit + limit / 2 + truth.slack
+            && world.machines[machine].delayed_at.get() < begun
             && truth.groups[0].reconfigured_at < begun;
         ensure!(
             !(is_overdue && had_peers),

@@ -57,7 +57,7 @@ impl Call for Operation {
                 let near = &world.machines[slot.target % (world.machines.len() - 1)];
                 // Naming the node that believes that it leads moves nothing.
                 let own = Some(&world.machines[request.machine]).filter(|it| it.leads());
-                let to = own.filter(|_| !slot.one_in("moves", 6)).or((!flag).then_some(near));
+                let to = own.filter(|_| !slot.one_in("moves", 4)).or((!flag).then_some(near));
                 Command::Lead(to.map_or(name, |it| it.name.clone()))
             }
             Method::ChangeMember => Command::Change(
@@ -126,13 +126,9 @@ impl Call for Operation {
             Err(error) => error.kind != Kind::NotFound || self.is_missing(log, at),
         });
         ensure!(is_true, "no state since index {} explains {result:?}", request.floor);
-        let is_elected = || {
-            truth(&request.world).groups[0]
-                .replicas
-                .iter()
-                .any(|it| it.elected_at > Some(request.begun))
-        };
-        if matches!((&self.0, result), (Command::Lead(_), Ok(it)) if it["changed"] == true && is_elected())
+        if let (Command::Lead(name), Ok(_)) = (&self.0, result)
+            && let Some(heir) = request.world.machines.iter().position(|it| it.name == *name)
+            && truth(&request.world).groups[0].replicas[heir].elected_at > Some(request.begun)
         {
             request.world.mark("leadership-transferred");
         }

@@ -22,7 +22,7 @@ const KINDS: &[(&str, u64)] = &[
     ("join", 6),
     ("leave", 3),
     ("replace", 3),
-    ("transfer", 2),
+    ("transfer", 4),
     ("drain", 2),
     ("rebalance", 1),
     ("move", 12),
@@ -35,6 +35,14 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     let period = if world.setup.has(Feature::Operations) { 100 } else { 500 };
     let mut slots = Slots::new(&world, place, (period * MILLISECOND, share), KINDS)
         .with_idle((!is_needed).into());
+    // Membership changes can take the whole run, so moves come first in half of the seeds with topics.
+    let (first, voters_now) =
+        (Slot { is_plain: false, ..Slot::plain(&world, "move") }, voters(&world));
+    let is_ready = world.setup.is_prepared && world.setup.distance == 0 && voters_now.len() > 1;
+    if is_ready && first.one_in("moves first", 2) {
+        let _operator = world.operator.lock().await;
+        partitions::move_one(&world, pick(&voters_now, first.target), &first).await;
+    }
     loop {
         let slot = tokio::select! {
             biased;

@@ -80,7 +80,7 @@ async fn send(
     if slot.one_in("by owner", 2) {
         request.caller = Caller::Owner;
     }
-    request.timeout_ms = slot.pick("patience", &[40, 40, 150, 700]);
+    request.timeout_ms = slot.pick("patience", &[40, 150, 700, 2_000]);
     command.intend(world);
     let mut call =
         std::pin::pin!(execute(request.clone(), Operation::new(world, command.clone(), true)));
