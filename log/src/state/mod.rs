@@ -161,6 +161,7 @@ impl State {
     /// stores `kept`, because the segments needed to recompute it may be gone at replay.
     pub(crate) fn rebase(&mut self, meta: &SnapshotMeta, kept: bool) -> Result<(), String> {
         if kept && meta.last.index <= self.base.index {
+            self.repair_base_membership(meta.membership_index, Some(&meta.membership));
             return Ok(());
         }
         if kept {
@@ -269,8 +270,8 @@ impl State {
         Ok(())
     }
 
-    /// Applies a repaired configuration entry at or before the base. The oldest segment's meta
-    /// record lacks it if it was written before the repair. The configuration is still valid: only
+    /// Applies a configuration at or before the base, from a repaired entry or a snapshot. The oldest segment's meta
+    /// record lacks it if it was written while that entry was corrupt. The configuration is still valid: only
     /// committed entries are compacted, and a truncation that deep resets the state.
     fn repair_base_membership(&mut self, index: Index, membership: Option<&Membership>) {
         let newest = self.memberships.iter().rfind(|(at, _)| *at <= self.base.index);

@@ -139,6 +139,19 @@ fn compaction_frees_table_memory() {
 }
 
 #[test]
+fn base_record_restores_configuration_that_oldest_segment_lacks() {
+    // The segment was started while the configuration at 7 was corrupt, and the older segments are gone.
+    let mut state = nine();
+    state.compact(Index(9));
+    for (index, size) in [(7, 3), (5, 2)] {
+        let (last, membership_index, membership) = (LogId::new(3, 8), Index(index), voters(size));
+        let meta = SnapshotMeta { last, membership_index, membership, ..SnapshotMeta::default() };
+        state.rebase(&meta, true).unwrap();
+        assert_eq!(state.memberships, [(Index(7), voters(3))]);
+    }
+}
+
+#[test]
 fn corrupt_configuration_is_restored_from_meta_record() {
     let mut state = State::default();
     state.append(LogId::new(1, 1), at(1), Some(voters(1))).unwrap();
