@@ -395,6 +395,12 @@ impl Node {
         request: MembershipRequest,
         within: Duration,
     ) -> (MembershipOutcome, Option<String>) {
+        // Invariant: no node joins a new cluster before it has an access policy. The newcomer would take the cluster for
+        // that of an older build, which is open to every caller.
+        if request.newcomer().is_some() && !crate::tasks::access::settle_policy(self, within).await
+        {
+            return (MembershipOutcome::NotLeader(None), None);
+        }
         self.host.change_members(request, within).await
     }
 

@@ -62,26 +62,31 @@ pub(crate) async fn run(node: Arc<Node>) {
                 auth.record_policy(policy);
                 written = Some(policy);
             }
-            let is_bootstrapping = auth.access_file().contents.founds;
-            if is_bootstrapping
-                && matches!(node.published().phase, Phase::Running)
-                && commit_policy(&node).await
-            {
-                let mut access_file = auth.access_file();
-                access_file.contents.founds = false;
-                access_file.write();
+            if matches!(node.published().phase, Phase::Running) {
+                settle_policy(&node, TIMEOUT).await;
             }
         }
         env::sleep(if written.is_some() { POLL_EVERY } else { FIRST_POLL_EVERY }).await;
     }
 }
 
+/// Commits the policy of a cluster that this node has bootstrapped. Returns false if that is still to be done.
+pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
+    let is_due = || node.auth().access_file().contents.founds;
+    if is_due() && commit_policy(node, within).await {
+        let mut access_file = node.auth().access_file();
+        access_file.contents.founds = false;
+        access_file.write();
+    }
+    !is_due()
+}
+
 /// Commits that remote callers need credentials, unless a policy already exists.
-async fn commit_policy(node: &Node) -> bool {
+async fn commit_policy(node: &Node, within: Duration) -> bool {
     let Ok(secret) = token::random_hex::<32>() else { return false };
     let state = State::rejecting_remote(secret);
     let Ok(value) = serde_json::to_vec(&state) else { return false };
     let command = Command::KvCas { key: STATE_KEY.into(), expected: None, value: value.into() };
     let Ok(bytes) = encode(node, &command) else { return false };
-    matches!(node.propose(bytes, TIMEOUT).await, Outcome::Committed { .. })
+    matches!(node.propose(bytes, within).await, Outcome::Committed { .. })
 }

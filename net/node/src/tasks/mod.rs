@@ -1,6 +1,6 @@
 //! The background tasks of a node. Each runs until the node stops.
 
-mod access;
+pub(crate) mod access;
 mod age;
 mod expiry;
 mod lease;
