@@ -190,6 +190,9 @@ fn facts(
                 || applied.index <= status.commit && status.durable.index <= status.last.index,
         "a fault that its disk has never had"
             unless is_intact || machine.may_fail.get() || machine.excused_until.get() > 0,
+        "another configuration than its log has"
+            unless !is_intact || status.last != applied
+                || log.configurations(applied.index.0..=applied.index.0).all(|it| *it == status.membership),
         "a fault that has passed" unless !works(now) || is_intact,
         "the wrong leader or term" unless !works(now) || leader == Some((status.hard.term, status.leader)),
         "that it is not ready"

@@ -8,8 +8,8 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_host::internal::Listener;
 use holdfast_host::peer::auth::Token;
-use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::RandomLoss;
+use holdfast_log::{Disk, MemDisk};
 use holdfast_node::config::{ClusterState, Config, LogFormat, MemberEntry};
 use holdfast_node::node::Node;
 use std::collections::BTreeMap;
@@ -86,6 +86,11 @@ impl World {
         self.new_process(machine, async move {
             let machine = &world.machines[number];
             tracing::info!("starts");
+            // A directory without its `peers` file may be a copy, and waits three seconds for an absent voter.
+            let has = |file| machine.disk().is_dir(&format!("{DATA_DIR}/{file}")).is_ok();
+            if has("log") && !has("peers") {
+                machine.stalls.borrow_mut().insert("start", world.now() + 3 * SECOND);
+            }
             let newest =
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let listener = Listener::Simulated(super::network::listen(&world, number));
