@@ -220,17 +220,21 @@ impl Truth {
         }
     }
 
-    /// On a scaled-down disk, the workload or a backlog can outrun the snapshots. Such a log acts as on a full disk.
+    /// On a scaled-down disk, the workload or a backlog can outrun the snapshots and checkpoints. A log that exceeds its
+    /// share, or a store near the end of the budget, then acts as on a full disk.
     fn sample_logs(&self, world: &World) {
-        for machine in world.machines.iter().filter(|_| world.setup.disk_budget.is_some()) {
+        let Some(budget) = world.setup.disk_budget else { return };
+        for machine in &world.machines {
             let is_full = |group| {
-                let why =
-                    published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone());
                 let files = || machine.disk().list(&format!("{}/log", Machine::directory(group)));
-                why.is_some_and(|it| {
-                    it.contains("exceeds its share") || it.contains("another segment")
-                }) && files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
-                    && (world.is_turbulent() || !self.works(group, machine.number, world.now()))
+                match published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone())
+                {
+                    None => false,
+                    Some(why) if why.contains("the log") => {
+                        files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
+                    }
+                    Some(_) => machine.disk().used() > budget / 2,
+                }
             };
             if (0..GROUPS.len()).any(is_full) {
                 machine.excused_until.update(|it| it.max(world.now() + SECOND));

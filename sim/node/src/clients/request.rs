@@ -222,8 +222,12 @@ impl Request {
     /// The oldest state that may authorize this request.
     pub(crate) fn oldest(&self) -> u64 {
         let log = &self.world.ledger.borrow().metadata;
+        // A write without a response may have been retried at a node that lags more.
+        let has_moved =
+            self.key.is_some() && truth(&self.world).hosts[self.machine].absent_at >= self.begun;
         match self.need {
             Need::Current => self.floor,
+            Need::Recent if has_moved => log.end_at(self.begun.saturating_sub(WRITE_GRACE)),
             Need::Recent => log.end_at(self.begun.saturating_sub(WRITE_GRACE)).max(self.applied),
             _ => self.applied,
         }

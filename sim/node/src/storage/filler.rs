@@ -1,7 +1,7 @@
 //! Generates writes of many numbered keys through one member.
 
 use crate::check::ensure;
-use crate::check::finish::{until_calm, write};
+use crate::check::finish::{WITHIN, eventually, until_calm, write};
 use crate::clients::calls::execute;
 use crate::clients::export::Export;
 use crate::clients::operator::voters;
@@ -47,11 +47,21 @@ impl<'a> Filler<'a> {
         write(&self.request(), &key(number), self.value_bytes, None).await.map(drop)
     }
 
+    /// A step must succeed at once, unless a member is briefly out of space.
+    async fn must(&self, step: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
+        let (world, begun) = (self.world, self.world.now());
+        let result = step().await;
+        if result.is_ok() || !world.machines.iter().any(|it| it.is_excused(begun)) {
+            return result;
+        }
+        eventually(world, ("disk-space", WITHIN), step).await;
+        Ok(())
+    }
+
     pub(super) async fn write(&self, numbers: impl Iterator<Item = u64>) -> Result<(), String> {
         for number in numbers {
-            self.put(number)
-                .await
-                .map_err(|it| format!("a write of key {number} fails: {}", it.message))?;
+            let failed = |it: Error| format!("a write of key {number} fails: {}", it.message);
+            self.must(async || self.put(number).await.map_err(failed)).await?;
         }
         Ok(())
     }
@@ -70,8 +80,11 @@ impl<'a> Filler<'a> {
 
     /// Takes an export with this pause after each chunk, and compares it with the model.
     pub(super) async fn export(&self, pause_ms: u64) -> Result<(), String> {
-        let result = execute(self.request(), Export::with_pause(self.world, pause_ms)).await;
-        ensure!(result.as_ref().is_ok_and(|it| !it.is_null()), "an export fails: {result:?}");
-        Ok(())
+        self.must(async || {
+            let result = execute(self.request(), Export::with_pause(self.world, pause_ms)).await;
+            ensure!(result.as_ref().is_ok_and(|it| !it.is_null()), "an export fails: {result:?}");
+            Ok(())
+        })
+        .await
     }
 }
