@@ -104,6 +104,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "node",
             "service",
             "sim",
+            "durable",
         ],
     ),
     ("fuzz", &["consensus", "log", "fsm", "client", "server"]),

@@ -78,18 +78,9 @@ impl Setup {
 
     fn draw_cluster(choices: &mut Choices, turn: u64) -> Self {
         let focus = focus::draw(choices, turn);
-        let needs_three = share(turn, &["corruption", "distance", "wiped-founder"]) > 0;
-        let sizes = &[3, 3, 3, 3, 3, 3, 4, 5, 1, 2][..if needs_three { 8 } else { 10 }];
-        // Each replica of a full quota costs much processor time.
-        let sizes = if share(turn, &["quota", "quota-with-history"]) > 0 { &[3] } else { sizes };
-        let nodes = choices.choose("nodes", (1, 5), sizes);
-        let nodes = usize::try_from(nodes).expect("it is at most five");
+        let nodes = nodes(choices, turn);
         let stretch = choices.choose("stretch", (1, 10), &[1, 1, 1, 1, 1, 1, 3]);
-        let mut used = focus::used(choices, &focus);
-        used.retain(|it| {
-            *it != Feature::History || focus.contains(it) || share(turn, &["quota"]) == 0
-        });
-        used.extend((share(turn, &["quota-with-history"]) > 0).then_some(Feature::History));
+        let used = used(choices, turn, &focus);
         let snapshot_entries =
             choices.choose("snapshot-entries", (5, 8192), &[8192, 8192, 12, 30, 100]);
         let kept_entries = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
@@ -183,6 +174,23 @@ impl Setup {
     pub(crate) const fn election(&self) -> Micros {
         self.timing.election_max_ms * MILLISECOND
     }
+}
+
+fn nodes(choices: &mut Choices, turn: u64) -> usize {
+    let needs_three = share(turn, &["corruption", "distance", "wiped-founder"]) > 0;
+    let sizes = &[3, 3, 3, 3, 3, 3, 4, 5, 1, 2][..if needs_three { 8 } else { 10 }];
+    // Each replica of a full quota costs much processor time.
+    let sizes = if share(turn, &["quota", "quota-with-history"]) > 0 { &[3] } else { sizes };
+    let nodes = choices.choose("nodes", (1, 5), sizes);
+    usize::try_from(nodes).expect("it is at most five")
+}
+
+/// The drills of the quota decide whether a seed has history.
+fn used(choices: &mut Choices, turn: u64, focus: &[Feature]) -> Vec<Feature> {
+    let mut used = focus::used(choices, focus);
+    used.retain(|it| *it != Feature::History || focus.contains(it) || share(turn, &["quota"]) == 0);
+    used.extend((share(turn, &["quota-with-history"]) > 0).then_some(Feature::History));
+    used
 }
 
 fn timing(choices: &mut Choices) -> Timing {

@@ -16,6 +16,7 @@ mod partitions;
 #[doc(hidden)]
 pub mod passes;
 pub(crate) mod periodic;
+pub(crate) mod policy;
 #[doc(hidden)]
 pub mod report;
 #[doc(hidden)]
@@ -397,8 +398,7 @@ impl Node {
     ) -> (MembershipOutcome, Option<String>) {
         // Invariant: no node joins a new cluster before it has an access policy. The newcomer would take the cluster for
         // that of an older build, which is open to every caller.
-        if request.newcomer().is_some() && !crate::tasks::access::settle_policy(self, within).await
-        {
+        if request.newcomer().is_some() && !policy::settle_policy(self, within).await {
             return (MembershipOutcome::NotLeader(None), None);
         }
         self.host.change_members(request, within).await

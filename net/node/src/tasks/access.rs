@@ -1,14 +1,11 @@
 //! Keeps the [local access file](crate::auth::access_file) up to date, and commits the access
 //! policy of a new cluster.
 
+use crate::auth::Auth;
 use crate::auth::access_file::{Certificates, Policy};
-use crate::auth::records::{STATE_KEY, State};
-use crate::auth::{Auth, token};
+use crate::node::policy::settle_policy;
 use crate::node::{Node, Phase};
-use crate::store::encode;
-use holdfast_consensus::message::Outcome;
 use holdfast_env as env;
-use holdfast_fsm::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,25 +65,4 @@ pub(crate) async fn run(node: Arc<Node>) {
         }
         env::sleep(if written.is_some() { POLL_EVERY } else { FIRST_POLL_EVERY }).await;
     }
-}
-
-/// Commits the policy of a cluster that this node has bootstrapped. Returns false if that is still to be done.
-pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
-    let is_due = || node.auth().access_file().contents.founds;
-    if is_due() && commit_policy(node, within).await {
-        let mut access_file = node.auth().access_file();
-        access_file.contents.founds = false;
-        access_file.write();
-    }
-    !is_due()
-}
-
-/// Commits that remote callers need credentials, unless a policy already exists.
-async fn commit_policy(node: &Node, within: Duration) -> bool {
-    let Ok(secret) = token::random_hex::<32>() else { return false };
-    let state = State::rejecting_remote(secret);
-    let Ok(value) = serde_json::to_vec(&state) else { return false };
-    let command = Command::KvCas { key: STATE_KEY.into(), expected: None, value: value.into() };
-    let Ok(bytes) = encode(node, &command) else { return false };
-    matches!(node.propose(bytes, within).await, Outcome::Committed { .. })
 }

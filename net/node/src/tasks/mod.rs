@@ -1,6 +1,6 @@
 //! The background tasks of a node. Each runs until the node stops.
 
-pub(crate) mod access;
+mod access;
 mod age;
 mod expiry;
 mod lease;

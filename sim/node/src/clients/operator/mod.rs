@@ -35,14 +35,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     let period = if world.setup.has(Feature::Operations) { 100 } else { 500 };
     let mut slots = Slots::new(&world, place, (period * MILLISECOND, share), KINDS)
         .with_idle((!is_needed).into());
-    // Membership changes can take the whole run, so moves come first in half of the seeds with topics.
-    let (first, voters_now) =
-        (Slot { is_plain: false, ..Slot::plain(&world, "move") }, voters(&world));
-    let is_ready = world.setup.is_prepared && world.setup.distance == 0 && voters_now.len() > 1;
-    if is_ready && first.one_in("moves first", 2) {
-        let _operator = world.operator.lock().await;
-        partitions::move_one(&world, pick(&voters_now, first.target), &first).await;
-    }
+    move_first(&world).await;
     loop {
         let slot = tokio::select! {
             biased;
@@ -98,6 +91,16 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
             "rules" => set_rules(&world, voter, &slot).await,
             _ => {}
         }
+    }
+}
+
+/// Membership changes can take the whole run, so moves come first in half of the seeds with topics.
+async fn move_first(world: &Rc<World>) {
+    let (first, voters) = (Slot { is_plain: false, ..Slot::plain(world, "move") }, voters(world));
+    let is_ready = world.setup.is_prepared && world.setup.distance == 0 && voters.len() > 1;
+    if is_ready && first.one_in("moves first", 2) {
+        let _operator = world.operator.lock().await;
+        partitions::move_one(world, pick(&voters, first.target), &first).await;
     }
 }
 
