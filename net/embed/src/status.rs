@@ -58,8 +58,13 @@ impl Status {
         });
         let mut members: Vec<_> = members.collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
+        // A leader that removes itself leads until the configuration without it is committed.
+        let name_of = |id| match membership.names.get(&id) {
+            None if me == Some(id) => Some(&core.settings.name),
+            name => name.or_else(|| Some(&connected.get(&id)?.hello.name)),
+        };
         Self {
-            leader: leader.and_then(|id| membership.names.get(&id).cloned()),
+            leader: leader.and_then(name_of).cloned(),
             term: replica.map_or(0, |it| it.hard.term.0),
             commit_index: replica.map_or(0, |it| it.commit.0),
             applied_index: replica.map_or(0, |it| it.applied.last.index.0),

@@ -105,15 +105,24 @@ pub(super) async fn propose_once(
     repeated: Option<IdempotencyTicket>,
     timeout_ms: Option<u64>,
 ) -> Result<Committed, Error> {
-    let Some(IdempotencyTicket { ticket, keeps_misses }) = repeated else {
-        return propose(node, command, timeout_ms).await;
-    };
+    let Some(repeated) = repeated else { return propose(node, command, timeout_ms).await };
+    let (at, response) = submit_once(node, command, repeated, timeout_ms).await?;
+    decode_response(at, response)
+}
+
+/// Like [`propose_once`], but leaves the response of the command encoded.
+pub(super) async fn submit_once(
+    node: &Node,
+    command: &Command,
+    IdempotencyTicket { ticket, keeps_misses }: IdempotencyTicket,
+    timeout_ms: Option<u64>,
+) -> Result<(LogId, OnceAnswer), Error> {
     command.validate().map_err(Error::broken)?;
     let bytes = Once::new(ticket, keeps_misses, command)
         .and_then(|once| once.encode(node.request_id()))
         .map_err(|e| Error::invalid(e.to_string()))?;
     let (at, result) = submit(node, bytes, timeout_ms).await?;
-    decode_response(at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?)
+    Ok((at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?))
 }
 
 /// The entry that executed a command, which may be that of an earlier attempt, and its response.

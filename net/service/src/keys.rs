@@ -1,7 +1,6 @@
 //! Keys: get, list, put with conditions and TTLs, delete, and delete by prefix.
 
-use super::idempotency::Committed;
-use super::idempotency::{decode_response, final_attempt};
+use super::idempotency::{Committed, decode_response, final_attempt, submit_once};
 use super::long_keys::Deleted;
 use super::preconditions::{Preconditions, tag};
 use super::transactions::{self, Executed};
@@ -16,7 +15,7 @@ use holdfast_fsm::transaction::{
     Compare, IdempotencyTicket, Operation, Outcome, PARTS_MAX, Transaction,
 };
 use holdfast_fsm::view::{At, ValueWithTtl};
-use holdfast_fsm::{Answer, Command, Current, ReadError, View};
+use holdfast_fsm::{Answer, Command, Current, OnceAnswer, ReadError, View};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
@@ -172,7 +171,14 @@ impl Service {
         timeout_ms: Option<u64>,
     ) -> Result<Committed, Error> {
         let Some(ttl_ms) = ttl_ms else {
-            return self.write(cx, command, repeated, timeout_ms).await;
+            let Some(repeated) = repeated else {
+                return self.write(cx, command, None, timeout_ms).await;
+            };
+            let audit = self.admit(cx, command)?;
+            let result =
+                submit_once(&self.node, command, repeated, timeout_ms).await.and_then(decode_put);
+            audit.finish_command(&result);
+            return result;
         };
         let (key, value) = key_and_value(command)?;
         let compare = match command {
@@ -187,7 +193,22 @@ impl Service {
             compare: compare.into_iter().collect(),
             then: vec![Operation::Put { key, value, ttl_ms: Some(ttl_ms) }],
         };
-        Box::pin(self.run_transaction(cx, &transaction, repeated, timeout_ms)).await.map(as_put)
+        Box::pin(self.store_by_transaction(cx, &transaction, repeated, timeout_ms)).await
+    }
+
+    async fn store_by_transaction(
+        &self,
+        cx: &Context,
+        transaction: &Transaction,
+        repeated: Option<IdempotencyTicket>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Committed, Error> {
+        let audit = self.admit(cx, transaction)?;
+        let response =
+            transactions::submit_transaction(&self.node, transaction, repeated, timeout_ms).await;
+        let result = response.and_then(decode_put);
+        audit.of_branch(!matches!(result, Ok((_, Answer::CasMissed { .. })))).finish(&result);
+        result
     }
 
     /// Executes a put if the preconditions hold for the value that it replaces. They are evaluated on the current
@@ -212,9 +233,7 @@ impl Service {
             let read = move |view: &View| view.kv_get(&wanted);
             let (earlier, found) = self.read_for_write(ticket, deadline, read).await?;
             if let Some(earlier) = earlier {
-                // Whether that attempt needed a transaction depends on the value that it replaced.
-                let put = transactions::decode(LogId::default(), earlier.clone()).map(as_put);
-                return put.or_else(|_| decode_response(LogId::default(), earlier));
+                return decode_put((LogId::default(), earlier));
             }
             let large = found.value.as_ref().filter(|old| old.value.len() > rules::KV_VALUE_MAX);
             let large =
@@ -229,7 +248,7 @@ impl Service {
                 let (compare, then) =
                     (vec![unchanged], vec![Operation::Put { key, value, ttl_ms }]);
                 let transaction = Transaction { compare, then, otherwise: Vec::new() };
-                as_put(self.run_transaction(cx, &transaction, repeated, left_ms).await?)
+                self.store_by_transaction(cx, &transaction, repeated, left_ms).await?
             } else {
                 let command = Command::KvCas { key, expected, value };
                 self.store(cx, &command, ttl_ms, repeated, left_ms).await?
@@ -400,6 +419,15 @@ fn key_and_value(command: &Command) -> Result<(Bytes, Bytes), Error> {
             Ok((key.clone(), value.clone()))
         }
         other => Err(Error::internal(format!("{other:?} stores no value"))),
+    }
+}
+
+/// Decodes the response to a put. The attempt that executed it may have been a command or a transaction, whatever this
+/// attempt is: that depends on the value that it replaced. No response to a transaction has the tag of one to a put.
+fn decode_put((at, response): (LogId, OnceAnswer)) -> Result<Committed, Error> {
+    match decode_response(at, response.clone()) {
+        Ok(put @ (_, Answer::KvStored | Answer::CasMissed { .. } | Answer::Invalid(_))) => Ok(put),
+        _ => transactions::decode(at, response).map(as_put),
     }
 }
 

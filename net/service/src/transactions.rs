@@ -121,10 +121,21 @@ pub(crate) async fn propose(
     repeated: Option<IdempotencyTicket>,
     timeout_ms: Option<u64>,
 ) -> Result<Executed, Error> {
+    let (at, response) = submit_transaction(node, transaction, repeated, timeout_ms).await?;
+    decode(at, response)
+}
+
+/// Like [`propose`], but leaves the response of the transaction encoded.
+pub(super) async fn submit_transaction(
+    node: &Node,
+    transaction: &Transaction,
+    repeated: Option<IdempotencyTicket>,
+    timeout_ms: Option<u64>,
+) -> Result<(LogId, OnceAnswer), Error> {
     let bytes = transaction.encode(repeated, node.request_id());
     let bytes = bytes.map_err(|e| Error::invalid(e.to_string()))?;
     let (at, result) = submit(node, bytes, timeout_ms).await?;
-    executed(at, &result)
+    Ok((at, OnceAnswer::decode(&result).map_err(|e| undecodable(at, &e))?))
 }
 
 /// Decodes the response to the entry of a transaction.
