@@ -25,6 +25,7 @@ pub(super) struct LogTime {
     now: Stamp,
     /// When the cluster may last have been able to commit.
     able_at: Micros,
+    has_contact: bool,
     uncommitted: VecDeque<Stamp>,
     /// The last entry that was checked, and the bounds that earlier entries put on log time at that moment.
     checked: Option<(Stamp, Micros, Micros)>,
@@ -72,8 +73,13 @@ impl LogTime {
         let can_lead = |to: usize| {
             group.has_quorum(&members, |it| truth.paths[it][to].heard_at == now && syncs(it))
         };
+        // When contact returns, a leader takes a while to notice that logs are stalled.
+        let has_contact = (0..world.machines.len())
+            .any(|to| group.has_quorum(&members, |it| truth.paths[it][to].heard_at == now));
+        let has_returned = !std::mem::replace(&mut self.has_contact, has_contact) && has_contact;
         // A sole voter counts the time for which it is suspended.
         if members.voters.len() < 2
+            || has_returned
             || group.reconfigured_at >= previous
             || (0..world.machines.len()).any(can_lead)
         {

@@ -170,7 +170,13 @@ impl Truth {
             ledger.metadata.records("members", 0).filter_map(|it| it["lease_reads_ms"].as_u64());
         self.lease = leases.max().unwrap_or(0).min(20_000) * MILLISECOND;
         let recovered = now + service_time(world);
-        self.sample_logs(world);
+        for machine in &world.machines {
+            for group in (0..GROUPS.len()).filter(|_| world.setup.disk_budget.is_some()) {
+                let why =
+                    published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone());
+                why.inspect(|why| on_full(world, machine, group, !why.contains("the log")));
+            }
+        }
         for (machine, host) in world.machines.iter().zip(&mut self.hosts) {
             let is_new = std::mem::replace(&mut host.process, machine.process()) != host.process;
             let is_wiped = std::mem::replace(&mut host.generation, machine.generation.get())
@@ -217,28 +223,6 @@ impl Truth {
             || !machines().all(|it| it.is_some_and(|it| is_sound(it) && has_passed(it)))
         {
             self.faulty_at = now;
-        }
-    }
-
-    /// On a scaled-down disk, the workload or a backlog can outrun the snapshots and checkpoints. A log that exceeds its
-    /// share, or a store near the end of the budget, then acts as on a full disk.
-    fn sample_logs(&self, world: &World) {
-        let Some(budget) = world.setup.disk_budget else { return };
-        for machine in &world.machines {
-            let is_full = |group| {
-                let files = || machine.disk().list(&format!("{}/log", Machine::directory(group)));
-                match published(machine, group).and_then(|it| it.replica.as_ref()?.no_space.clone())
-                {
-                    None => false,
-                    Some(why) if why.contains("the log") => {
-                        files().is_ok_and(|it| it.len() > LOG_SEGMENTS)
-                    }
-                    Some(_) => machine.disk().used() > budget / 2,
-                }
-            };
-            if (0..GROUPS.len()).any(is_full) {
-                machine.excused_until.update(|it| it.max(world.now() + SECOND));
-            }
         }
     }
 
@@ -388,6 +372,18 @@ impl Truth {
                 replica.contact_at = now;
             }
         }
+    }
+}
+
+/// On a scaled-down disk, the workload or a backlog can outrun the snapshots and checkpoints. A log that exceeds its share, or
+/// a store near the end of the budget, then acts as on a full disk.
+pub(super) fn on_full(world: &World, machine: &Machine, group: usize, may_be_store: bool) {
+    let Some(budget) = world.setup.disk_budget else { return };
+    let files = machine.disk().list(&format!("{}/log", Machine::directory(group)));
+    if files.is_ok_and(|it| it.len() > LOG_SEGMENTS)
+        || may_be_store && machine.disk().used() > budget / 2
+    {
+        machine.excused_until.update(|it| it.max(world.now() + SECOND));
     }
 }
 

@@ -68,6 +68,11 @@ pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
                 group.committed = group.committed.max(through);
             }
         }
+        // The replica acts on this before it publishes the reason, and a compaction may follow at once.
+        Event::Headroom { low: true } => {
+            super::quorum::on_full(world, machine, group, true);
+            world.truth.borrow_mut().sample(world);
+        }
         Event::Membership { .. } => {
             world.truth.borrow_mut().groups[group].reconfigured_at = world.now();
             steps.is_republished[group] = true;
