@@ -10,6 +10,7 @@
 //! tape ([`crate::tape`]) stores only the decisions that differ from it. A replay uses the default
 //! for missing decisions, and clamps values that are out of bounds.
 
+use crate::tape::audit::{self, Valid};
 use crate::tape::{Decision, Index, Place, Value};
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
@@ -408,6 +409,7 @@ impl Choices {
     fn draw<T: Copy>(
         &mut self,
         name: Name,
+        valid: &Valid,
         from: impl FnOnce(&mut SplitMix64) -> T,
         read: impl FnOnce(Stored, u64) -> T,
         write: impl FnOnce(T, u64) -> Option<(Value, Value)>,
@@ -430,7 +432,11 @@ impl Choices {
                 let seed = if is_setting(&scope.place) { settings } else { schedule };
                 from(&mut SplitMix64::new(mix(*seed, key)))
             }
-            Source::Tape(tape) => read(tape.get(key), key),
+            Source::Tape(tape) => {
+                let stored = tape.get(key);
+                audit::record(scope.key, name.0, key, stored, valid);
+                read(stored, key)
+            }
         };
         if let Some(tape) = &mut self.tape
             && let Some((value, calm)) = write(value, key)
@@ -454,7 +460,7 @@ impl Choices {
         };
         let write =
             |value, _| (value != calm).then_some((Value::Number(value), Value::Number(calm)));
-        self.draw(name, from, read, write)
+        self.draw(name, &Valid::Numbers(bounds.0, bounds.1), from, read, write)
     }
 
     /// Draws 64 bits, for ids and derived seeds. The default is derived from the place.
@@ -465,7 +471,7 @@ impl Choices {
         };
         let write =
             |value, key| (value != key).then_some((Value::Number(value), Value::Number(key)));
-        self.draw(name.into(), SplitMix64::next_u64, read, write)
+        self.draw(name.into(), &Valid::Numbers(0, u64::MAX), SplitMix64::next_u64, read, write)
     }
 
     /// Draws a value in `low..high`, or `low` if the range is empty. The default is `low`.
@@ -529,7 +535,7 @@ impl Choices {
         };
         let label = |at: usize| Value::Word(Cow::Borrowed(options.get(at).map_or("", |o| o.0)));
         let write = |at, _| (at > 0).then(|| (label(at), label(0)));
-        self.draw(name.into(), from, read, write)
+        self.draw(name.into(), &Valid::Words(options), from, read, write)
     }
 
     /// Draws a delay with this mean. Short delays are common, and none exceeds eight times the

@@ -3,7 +3,8 @@
 use super::shrink::{rendered, summary, within_time};
 use super::watchdog::{self, Watchdog};
 use super::{
-    Exit, FAILED, USAGE, flag, parse_count, parse_profile, parse_seeds, passed, print, seconds,
+    Exit, FAILED, Progress, USAGE, flag, parse_count, parse_profile, parse_seeds, passed, print,
+    seconds,
 };
 use clap::Args;
 use holdfast_consensus::marks::MARKS;
@@ -16,7 +17,6 @@ use holdfast_sim::{faults, marks};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Simulate one cluster per seed.
@@ -208,35 +208,6 @@ impl Run {
                 whole
             }
         }
-    }
-}
-
-/// Prints progress to standard error at most twice a second, starting after two seconds.
-pub(crate) struct Progress {
-    begun: Instant,
-    last: Mutex<Instant>,
-    of: u64,
-}
-
-impl Progress {
-    /// Starts tracking a total of `of` seeds.
-    pub(crate) fn new(of: u64) -> Self {
-        let begun = Instant::now();
-        Self { begun, last: Mutex::new(begun), of }
-    }
-
-    /// Reports the numbers of finished and failed seeds.
-    pub(crate) fn show(&self, done: u64, failed: u64) {
-        let now = Instant::now();
-        if now.duration_since(self.begun).as_secs() < 2 {
-            return;
-        }
-        let Ok(mut last) = self.last.lock() else { return };
-        if now.duration_since(*last).as_millis() < 500 && done < self.of {
-            return;
-        }
-        *last = now;
-        eprintln!("{done} of {} seeds, {failed} failed", self.of);
     }
 }
 

@@ -1,20 +1,21 @@
 //! `scenario`: lists and runs the named scenarios.
 
-use super::run::Progress;
-use super::source::parse_mode;
+use super::source::{parse_mode, parse_scenario};
 use super::trace::write_recording;
 use super::{ENVIRONMENT, Exit, USAGE, fail, parse_count, parse_seeds, passed, print, seconds};
+use super::{Progress, program};
+use crate::broker::Mode;
+use crate::campaign::driver::run_seeds;
+use crate::scenario::{self, Cause, Report, Scenario};
+use crate::tape::{Play, parse_cause};
 use clap::{Args, Subcommand};
-use holdfast_sim::broker::Mode;
-use holdfast_sim::campaign::driver::run_seeds;
-use holdfast_sim::scenario::{self, Cause, Report, Scenario};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::time::Instant;
 
 /// List or run scenarios.
 #[derive(Args)]
-pub(crate) struct ScenarioCommand {
+pub struct ScenarioCommand {
     #[command(subcommand)]
     command: Verb,
 }
@@ -34,7 +35,8 @@ enum Verb {
 #[derive(Args)]
 struct Run {
     /// The scenario's name, from `scenario list`.
-    name: String,
+    #[arg(value_parser = parse_scenario)]
+    name: Play,
     /// What brokers check before they destroy data: `off` (nothing), `local` (that the replica
     /// seems up to date), `leader` (ask the leader by name) or `on` (the deletion guard).
     #[arg(long, default_value = "on", value_parser = parse_mode)]
@@ -62,7 +64,7 @@ struct Run {
 }
 
 impl ScenarioCommand {
-    pub(crate) fn execute(self) -> Exit {
+    pub fn execute(self) -> Exit {
         match self.command {
             Verb::List { json } => list(json),
             Verb::Run(run) => run.execute(),
@@ -70,57 +72,33 @@ impl ScenarioCommand {
     }
 }
 
-fn parse_cause(name: &str) -> Result<Cause, String> {
-    Cause::ALL.into_iter().find(|cause| cause.name() == name).ok_or_else(|| {
-        format!("unknown cause; expected one of {}", Cause::ALL.map(Cause::name).join(", "))
-    })
-}
-
 fn list(json: bool) -> Exit {
+    let scenarios = scenario::OWN.get().copied().unwrap_or(scenario::ALL);
     let text = if json {
-        let all: Vec<Value> = scenario::ALL
+        let all: Vec<Value> = scenarios
             .iter()
             .map(|s| json!({ "name": s.name, "summary": s.summary, "loss": s.loss }))
             .collect();
         format!("{}\n", Value::from(all))
     } else {
-        let width = scenario::ALL.iter().map(|s| s.name.len()).max().unwrap_or(0);
+        let width = scenarios.iter().map(|s| s.name.len()).max().unwrap_or(0);
         let line = |s: &Scenario| {
             let loss = if s.loss { "loses data with the guard off" } else { "" };
             format!("{:<width$}  {:<30}  {}\n", s.name, loss, s.summary)
         };
-        scenario::ALL.iter().map(line).collect()
+        scenarios.iter().map(line).collect()
     };
     print(&text)
 }
 
 impl Run {
-    fn execute(self) -> Exit {
-        let Some(scenario) = scenario::named(&self.name) else {
-            eprintln!(
-                "unknown scenario {:?}; run `holdfast-sim scenario list` to see the names",
-                self.name
-            );
-            return Err(USAGE.into());
-        };
-        let caused = match self.cause.map(|cause| scenario.caused_by(cause)) {
-            Some(None) => {
-                let four = "orphan-sweep, stale-cursor, discarded-records and fresh-leader";
-                return Err(fail(USAGE, format!("--cause applies only to {four}; remove it")));
-            }
-            caused => caused.flatten(),
-        };
-        let scenario = caused.as_ref().unwrap_or(scenario);
+    fn execute(mut self) -> Exit {
+        self.name = self.name.caused_by(self.cause).map_err(|why| fail(USAGE, why))?;
+        let scenario = &self.name.variant();
         match self.seeds.clone() {
             None => self.one(scenario),
             Some(seeds) => self.many(scenario, seeds),
         }
-    }
-
-    /// Returns the arguments that select the scenario.
-    fn label(&self) -> String {
-        let cause = self.cause.map(|cause| format!(" --cause {}", cause.name()));
-        format!("{}{}", self.name, cause.unwrap_or_default())
     }
 
     fn one(&self, scenario: &Scenario) -> Exit {
@@ -139,11 +117,11 @@ impl Run {
 
     fn write_trace(&self, path: &str, scenario: &Scenario, report: &Report) -> Exit {
         let mut recording = report.trace.clone();
-        let (name, guard) = (self.label(), self.guard.name());
+        let (name, guard) = (self.name.label(), self.guard.name());
         recording.title = format!("{name}, guard {guard}: {}", report.verdict());
         recording.conclude(report.broken().as_ref());
         let again =
-            format!("holdfast-sim scenario run {name} --guard {guard} --seed {}", self.seed);
+            format!("{} scenario run {name} --guard {guard} --seed {}", program(), self.seed);
         let facts = [("scenario", scenario.summary.to_owned()), ("reproduce", again)];
         recording.facts = facts.map(|(name, value)| (name.to_owned(), value)).to_vec();
         if report.is_good() && report.due > 0 {
@@ -154,7 +132,7 @@ impl Run {
     }
 
     fn as_story(&self, scenario: &Scenario, report: &Report) -> String {
-        let mut lines = vec![format!("{} with the guard {}", self.label(), self.guard.name())];
+        let mut lines = vec![format!("{} with the guard {}", self.name.label(), self.guard.name())];
         lines.push(scenario.summary.to_owned());
         lines.push(String::new());
         lines.extend(report.story.iter().cloned());
@@ -205,7 +183,7 @@ impl Run {
             format!(
                 "{} with the guard {}: {} seeds, {losing} lost data, {} violated another \
                  property, {wall:.1} s\n{verdict}\n",
-                self.label(),
+                self.name.label(),
                 self.guard.name(),
                 reports.len(),
                 bad.len() - losing.min(bad.len()),
@@ -214,10 +192,11 @@ impl Run {
         print(&text)?;
         for report in bad.iter().take(10) {
             eprintln!(
-                "seed {}: {}\n  holdfast-sim scenario run {} --guard {} --seed {}",
+                "seed {}: {}\n  {} scenario run {} --guard {} --seed {}",
                 report.seed,
                 report.verdict(),
-                self.label(),
+                program(),
+                self.name.label(),
                 self.guard.name(),
                 report.seed
             );

@@ -2,15 +2,15 @@
 
 use super::source::{Origin, source};
 use super::{Exit, FAILED, fail, write_file};
+use crate::campaign::Source;
+use crate::check::Violation;
+use crate::shrink::{Shrunk, Size, Task, shrink};
 use clap::Args;
-use holdfast_sim::campaign::Source;
-use holdfast_sim::check::Violation;
-use holdfast_sim::shrink::{Shrunk, Size, Task, shrink};
 use std::time::{Duration, Instant};
 
 /// Find a small tape that violates the same property.
 #[derive(Args)]
-pub(crate) struct Shrink {
+pub struct Shrink {
     /// A seed, or the path of a tape file.
     source: String,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub(crate) struct Shrink {
 }
 
 impl Shrink {
-    pub(crate) fn execute(self) -> Exit {
+    pub fn execute(self) -> Exit {
         let source = source(&self.source, &self.origin)?;
         let within = Duration::from_secs(self.seconds);
         let shrunk = within_time(source.clone(), self.property, self.runs, within)
@@ -42,12 +42,12 @@ impl Shrink {
 }
 
 /// Shrinks within a time limit. Prints progress to standard error after two seconds.
-pub(crate) fn within_time(
+pub fn within_time(
     source: Source,
     property: Option<String>,
     runs: u64,
     within: Duration,
-) -> Result<Shrunk, holdfast_sim::shrink::NotFailing> {
+) -> Result<Shrunk, crate::shrink::NotFailing> {
     let begun = Instant::now();
     let mut last_report = begun;
     let mut go_on = |runs: u64, best: Size| {
@@ -64,7 +64,7 @@ pub(crate) fn within_time(
 }
 
 /// Summarizes the shrinking.
-pub(crate) fn summary(shrunk: &Shrunk) -> String {
+pub fn summary(shrunk: &Shrunk) -> String {
     format!(
         "{} events shrunk to {} in {} runs ({} decisions, {} nodes, {} transitions)\n{}",
         shrunk.from.events,
@@ -87,7 +87,7 @@ fn in_short(text: &str) -> String {
 }
 
 /// The tape with a header that says what it shows and where it was found.
-pub(crate) fn rendered(shrunk: &Shrunk, source: &Source) -> String {
+pub fn rendered(shrunk: &Shrunk, source: &Source) -> String {
     let mut tape = shrunk.tape.clone();
     let Violation { property, evidence } = &shrunk.violation;
     tape.header = vec![format!("property {property}"), format!("showed {}", in_short(evidence))];
@@ -96,7 +96,7 @@ pub(crate) fn rendered(shrunk: &Shrunk, source: &Source) -> String {
             tape.header.push(format!("found by seed {seed} of profile {}", profile.name()));
         }
         Source::Play(seed, play) => {
-            tape.header.push(format!("found by seed {seed} of scenario {}", play.scenario().name));
+            tape.header.push(format!("found by seed {seed} of scenario {}", play.label()));
         }
         Source::Tape(from) => tape.header.extend(from.header.iter().skip(2).cloned()),
     }

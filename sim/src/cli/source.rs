@@ -1,12 +1,14 @@
 //! What a command replays or shrinks: a seed or the file of a tape.
 
-use super::{ENVIRONMENT, Exit, USAGE, fail, parse_profile};
+use super::watchdog::{self, Watchdog};
+use super::{ENVIRONMENT, Exit, USAGE, fail, parse_profile, program};
+use crate::broker::Mode;
+use crate::campaign::{Run, Source, Watch, run_source};
+use crate::playground::{Plan, is_session};
+use crate::profile::Profile;
+use crate::scenario::{self, Cause};
+use crate::tape::{Play, Tape, audit, parse_cause};
 use clap::Args;
-use holdfast_sim::broker::Mode;
-use holdfast_sim::campaign::Source;
-use holdfast_sim::profile::Profile;
-use holdfast_sim::scenario;
-use holdfast_sim::tape::{Play, Tape};
 
 /// Selects the kind of run that a seed or tape describes.
 #[derive(Args)]
@@ -16,11 +18,17 @@ pub(crate) struct Origin {
     pub(crate) profile: Profile,
     /// Run the seed in this scenario (see `scenario list`).
     #[arg(long, value_parser = parse_scenario, conflicts_with = "profile")]
-    scenario: Option<&'static str>,
+    scenario: Option<Play>,
+    /// The fault that makes the metadata stale, as in `scenario run`.
+    #[arg(long, value_parser = parse_cause, requires = "scenario")]
+    cause: Option<Cause>,
     /// What a scenario's brokers check before they destroy data: `off`, `local`, `leader` or `on`.
     /// Overrides the tape's setting. The default for a seed is `on`, the deletion guard.
     #[arg(long, value_parser = parse_mode)]
     guard: Option<Mode>,
+    /// Only warn about invalid or unused decisions, as for a tape that the simulator wrote.
+    #[arg(long)]
+    lenient: bool,
 }
 
 /// Reads the name of a mode.
@@ -29,11 +37,9 @@ pub(crate) fn parse_mode(name: &str) -> Result<Mode, String> {
         .ok_or_else(|| format!("unknown guard mode; expected one of {}", Mode::NAMES.join(", ")))
 }
 
-fn parse_scenario(name: &str) -> Result<&'static str, String> {
-    let found = scenario::named(name).map(|found| found.name);
-    found.ok_or_else(|| {
-        "unknown scenario; run `holdfast-sim scenario list` to see the names".to_owned()
-    })
+pub(super) fn parse_scenario(name: &str) -> Result<Play, String> {
+    let found = scenario::named(name).and_then(|_| Play::of(name, Mode::On));
+    found.ok_or_else(|| format!("unknown scenario; `{} scenario list` shows the names", program()))
 }
 
 /// Reads `17`, `seed:17` or the path of a tape; reports what is wrong with it.
@@ -41,7 +47,8 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
     let usage_error = |why: &str| fail(USAGE, format!("{text}: {why}"));
     if let Ok(seed) = text.strip_prefix("seed:").unwrap_or(text).parse() {
         let mode = origin.guard.unwrap_or(Mode::On);
-        return match origin.scenario.and_then(|name| Play::of(name, mode)) {
+        let play = origin.scenario.map(|play| play.guarded(mode).caused_by(origin.cause));
+        return match play.transpose().map_err(|why| fail(USAGE, why))? {
             Some(play) => Ok(Source::Play(seed, play)),
             None if origin.guard.is_some() => Err(usage_error(
                 "--guard applies only to scenarios; add --scenario, or remove --guard",
@@ -58,7 +65,7 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
     let read = std::fs::read_to_string(text).map_err(|e| {
         fail(ENVIRONMENT, format!("{text}: {e}; expected a seed or the path of a tape file"))
     })?;
-    let mut tape = Tape::parse(&read).map_err(|e| fail(USAGE, format!("{text}: {e}")))?;
+    let (mut tape, lines) = Tape::parse_lines(&read).map_err(|e| usage_error(&e.to_string()))?;
     match (&mut tape.play, origin.guard) {
         (Some(play), Some(guard)) => *play = play.guarded(guard),
         (None, Some(_)) => {
@@ -68,5 +75,26 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
         }
         (_, None) => {}
     }
-    Ok(Source::Tape(tape))
+    let source = Source::Tape(tape.clone());
+    let problems = match is_session(&tape) {
+        true => Plan::problems(&tape),
+        false => audit::problems(&tape, || run_watched(&source).violation.is_none()),
+    };
+    let is_strict = !origin.lenient && !audit::is_recorded(&tape);
+    if let Some(error) = problems.iter().find(|problem| is_strict && problem.is_certain) {
+        return Err(usage_error(&error.describe(&tape, &lines)));
+    }
+    if let Some(first) = problems.first() {
+        let (count, first) = (problems.len(), first.describe(&tape, &lines));
+        eprintln!("{text}: warning 1 of {count}: {first}");
+    }
+    Ok(source)
+}
+
+/// Runs a source, and ends the process if one of its steps never returns.
+pub(super) fn run_watched(source: &Source) -> Run {
+    Watchdog::during(
+        |_, evidence| println!("FAILED {}: {evidence}", watchdog::PROPERTY),
+        |watchdog| watchdog.watch(0, || run_source(source, Watch::default())),
+    )
 }

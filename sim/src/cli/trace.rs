@@ -1,14 +1,14 @@
 //! `--trace FILE`: writes a run as text, HTML or SVG, depending on the file's extension.
 
-use super::{Exit, flag, seconds, write_file};
-use holdfast_sim::campaign::{Run, Source};
-use holdfast_sim::trace::{Recording, html, svg, text};
+use super::{Exit, flag, program, seconds, write_file};
+use crate::campaign::{Run, Source};
+use crate::trace::{Recording, html, svg, text};
 
 /// Writes the trace of a run of `named`, a seed or the file of a tape.
 ///
 /// # Errors
 /// The exit status, after saying why.
-pub(crate) fn write_trace(path: &str, named: &str, run: &Run, source: &Source) -> Exit {
+pub(super) fn write_trace(path: &str, named: &str, run: &Run, source: &Source) -> Exit {
     let mut recording = run.trace.clone();
     describe(&mut recording, named, run, source);
     write_recording(path, &recording)
@@ -18,7 +18,7 @@ pub(crate) fn write_trace(path: &str, named: &str, run: &Run, source: &Source) -
 ///
 /// # Errors
 /// The exit status, after saying why.
-pub(crate) fn write_recording(path: &str, recording: &Recording) -> Exit {
+pub fn write_recording(path: &str, recording: &Recording) -> Exit {
     let text = match path.rsplit_once('.') {
         Some((_, "html" | "htm")) => html::write(recording),
         Some((_, "svg")) => svg::write(recording),
@@ -35,19 +35,19 @@ fn describe(recording: &mut Recording, named: &str, run: &Run, source: &Source) 
         Source::Seed(_, profile) => ("seed", flag(*profile).to_owned()),
         Source::Tape(_) => ("tape", String::new()),
         Source::Play(_, play) => {
-            let (name, guard) = (play.scenario().name, play.guard.name());
+            let (name, guard) = (play.label(), play.guard.name());
             ("seed", format!(" --scenario {name} --guard {guard}"))
         }
     };
     recording.title = match source.play() {
         Some(play) => {
-            let (name, guard) = (play.scenario().name, play.guard.name());
+            let (name, guard) = (play.label(), play.guard.name());
             format!("{name} with the guard {guard}, {kind} {named}")
         }
         None => format!("{kind} {named}"),
     };
     let facts = [
-        ("reproduce", format!("holdfast-sim replay {named}{flags}")),
+        ("reproduce", format!("{} replay {named}{flags}", program())),
         ("virtual seconds", format!("{:.3}", seconds(summary.virtual_micros))),
         ("events", summary.events.to_string()),
         ("acknowledged", summary.acked.to_string()),

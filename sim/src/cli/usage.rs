@@ -4,15 +4,15 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The unit of the processor times in `/proc`.
-pub(crate) const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 
 /// The processor time of the process or thread with this directory in `/proc`.
-pub(crate) fn cpu_time(task: &Path) -> Option<Duration> {
+pub fn cpu_time(task: &Path) -> Option<Duration> {
     parse_stat(&std::fs::read_to_string(task.join("stat")).ok()?)
 }
 
 /// The resident memory in MiB of the process with this directory in `/proc`.
-pub(crate) fn resident_mib(task: &Path) -> Option<u64> {
+pub fn resident_mib(task: &Path) -> Option<u64> {
     let status = std::fs::read_to_string(task.join("status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? >> 10)

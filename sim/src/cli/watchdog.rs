@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The property that such a run violates.
-pub(crate) const PROPERTY: &str = "livelock";
+pub const PROPERTY: &str = "livelock";
 /// The most that one run may use: processor time, and growth of the process in MiB.
 const LIMITS: (Duration, u64) = (Duration::from_secs(60), 512);
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -25,12 +25,12 @@ struct Watched {
 
 /// The runs in progress.
 #[derive(Default)]
-pub(crate) struct Watchdog(Mutex<Vec<Watched>>);
+pub struct Watchdog(Mutex<Vec<Watched>>);
 
 impl Watchdog {
     /// Does `work`. If one of its runs exceeds a limit, passes the seed and the evidence to `report`
     /// and exits with status 1.
-    pub(crate) fn during<T>(report: impl Fn(u64, &str) + Send, work: impl FnOnce(&Self) -> T) -> T {
+    pub fn during<T>(report: impl Fn(u64, &str) + Send, work: impl FnOnce(&Self) -> T) -> T {
         let watchdog = &Self::default();
         let (working, ended) = channel::<()>();
         std::thread::scope(|scope| {
@@ -48,7 +48,7 @@ impl Watchdog {
     }
 
     /// Watches one run on the calling thread.
-    pub(crate) fn watch<T>(&self, seed: u64, run: impl FnOnce() -> T) -> T {
+    pub fn watch<T>(&self, seed: u64, run: impl FnOnce() -> T) -> T {
         let watched = Path::new("/proc/thread-self").canonicalize().ok().and_then(|thread| {
             Some(Watched { seed, cpu: cpu_time(&thread)?, memory: resident_mib(&thread)?, thread })
         });

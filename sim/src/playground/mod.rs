@@ -14,7 +14,7 @@ mod session;
 mod tours;
 
 use crate::run::{Run, catch_violation};
-use crate::tape::Tape;
+use crate::tape::{Tape, audit::is_recorded};
 use crate::trace::Recording;
 use holdfast_consensus::Micros;
 pub use pages::static_tours;
@@ -110,9 +110,13 @@ fn save(plan: &Plan) -> Result<Response, String> {
 }
 
 fn open(body: &[u8]) -> Result<Response, String> {
-    let tape = Tape::parse(&String::from_utf8_lossy(body)).map_err(|e| e.to_string())?;
+    let (tape, lines) =
+        Tape::parse_lines(&String::from_utf8_lossy(body)).map_err(|e| e.to_string())?;
     if !is_session(&tape) {
         return Err("this tape was not saved by the playground; see it with `holdfast-sim replay FILE --trace run.html`".to_owned());
+    }
+    if let Some(problem) = Plan::problems(&tape).first().filter(|_| !is_recorded(&tape)) {
+        return Err(problem.describe(&tape, &lines));
     }
     Ok(Response::json(&json!(Plan::from_tape(&tape)?)))
 }

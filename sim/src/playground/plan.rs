@@ -7,11 +7,12 @@
 //! act n1 put 1: at=2750000 name=color value=dark%20blue
 //! ```
 
+use super::clients::Level;
 use crate::broker::Mode;
 use crate::choices::{Actor, Stream};
 use crate::profile::Profile;
 use crate::scenario::PLAYGROUND;
-use crate::tape::{Decision, Place, Play, Tape, Value};
+use crate::tape::{Decision, Place, Play, Tape, Value, audit::Problem};
 use holdfast_consensus::Micros;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -160,14 +161,47 @@ impl Plan {
         }
     }
 
+    /// Checks each place of a tape by itself, so that an error can name its line.
+    pub(crate) fn problems(tape: &Tape) -> Vec<Problem> {
+        let until = Self::read(tape, |it| it.name == "until").map_or(LONGEST, |plan| plan.until);
+        let check = |decision: &Decision| {
+            let Place { stream, actor, detail, .. } = &decision.place;
+            let is_named = matches!(actor, Actor::Node(_)) || detail == "session";
+            let same = |it: &&Decision| it.place == decision.place && it.name == decision.name;
+            if *stream != Stream::Act || !is_named || tape.decisions.iter().filter(same).count() > 1
+            {
+                return Err(
+                    "expected a unique `act session` or `act NODE ACTION NUMBER`".to_owned()
+                );
+            }
+            let plan = Self::read(tape, |it| it.place == decision.place)?;
+            match plan.moves.first().map(|it| (it.action, it.name.as_str(), &it.value)) {
+                Some((Action::Cut, name, _)) if !NODES.contains(&name) => {
+                    Err("`name` must be a node from n1 to n5".to_owned())
+                }
+                Some((Action::Read, _, level)) if Level::named(level).is_none() => {
+                    Err("`value` must be local, bounded or linearizable".to_owned())
+                }
+                Some(_) => Self { until: until.min(LONGEST), ..plan }.validate(),
+                None => plan.validate(),
+            }
+        };
+        let problem = |(at, it)| Some(Problem { at, why: check(it).err()?, is_certain: true });
+        tape.decisions.iter().enumerate().filter_map(problem).collect()
+    }
+
     pub fn from_tape(tape: &Tape) -> Result<Self, String> {
+        Self::read(tape, |_| true).and_then(|plan| plan.validate().map(|()| plan))
+    }
+
+    fn read(tape: &Tape, is_wanted: impl Fn(&&Decision) -> bool) -> Result<Self, String> {
         let guard = tape.play.map_or(Mode::On, |play| play.guard).name().to_owned();
         let mut plan = Self { seed: 0, guard, moves: Vec::new(), until: 0 };
         let mut moves = BTreeMap::new();
-        for decision in &tape.decisions {
+        for decision in tape.decisions.iter().filter(is_wanted) {
             let Decision { place, name, value, .. } = decision;
-            let unknown =
-                || format!("`{place}: {decision}` means nothing in a session of the playground");
+            let fields = "a session has the numbers seed and until, and a move at, name and value";
+            let unknown = || format!("`{decision}` is invalid; {fields}");
             let Actor::Node(node) = place.actor else {
                 match (name.as_ref(), value) {
                     ("seed", Value::Number(seed)) => {
@@ -178,8 +212,8 @@ impl Plan {
                 }
                 continue;
             };
-            let action =
-                serde_json::from_value(place.detail.as_ref().into()).map_err(|_| unknown())?;
+            let action = serde_json::from_value(place.detail.as_ref().into())
+                .map_err(|e| e.to_string().replace("variant", "action"))?;
             let empty = Move { at: 0, action, node, name: String::new(), value: String::new() };
             let step = moves.entry((place.number, place)).or_insert(empty);
             match (name.as_ref(), value) {
@@ -191,7 +225,7 @@ impl Plan {
         }
         plan.moves = moves.into_values().collect();
         plan.moves.sort_by_key(|step| step.at);
-        plan.validate().map(|()| plan)
+        Ok(plan)
     }
 }
 

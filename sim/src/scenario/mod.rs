@@ -53,6 +53,7 @@ pub mod stage {
 }
 
 /// A scenario.
+#[derive(Clone)]
 pub struct Scenario {
     /// Its name.
     pub name: &'static str,
@@ -63,7 +64,37 @@ pub struct Scenario {
     program: fn(&mut ScenarioDriver) -> Verdict,
 }
 
-/// Every scenario.
+impl Scenario {
+    /// Defines a scenario, whose `program` must end with [`ScenarioDriver::finish`].
+    #[must_use]
+    pub const fn new(
+        name: &'static str,
+        summary: &'static str,
+        program: fn(&mut ScenarioDriver) -> Verdict,
+    ) -> Self {
+        Self { name, summary, loss: false, program }
+    }
+}
+
+/// The scenarios that the running program has added.
+pub(crate) static OWN: std::sync::OnceLock<&[Scenario]> = std::sync::OnceLock::new();
+
+/// Lets commands and tapes refer to these scenarios by name.
+pub(crate) fn register(own: &'static [Scenario]) -> Result<(), String> {
+    for (at, Scenario { name, .. }) in own.iter().enumerate() {
+        let is_taken = ALL.iter().chain([PLAYGROUND]).chain(&own[..at]).any(|it| it.name == *name);
+        if is_taken
+            || !name.starts_with(char::is_alphanumeric)
+            || name.contains(char::is_whitespace)
+        {
+            return Err(format!("the scenario name {name:?} is taken or not one word; rename it"));
+        }
+    }
+    let is_same = std::ptr::eq(*OWN.get_or_init(|| own), own);
+    is_same.then_some(()).ok_or_else(|| "pass the same list of scenarios in every call".to_owned())
+}
+
+/// Every built-in scenario.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "orphan-sweep",
@@ -227,6 +258,18 @@ pub const ALL: &[Scenario] = &[
         summary: "a cursor's parent topic is deleted and recreated, so its offsets restart at 0",
         loss: true,
         program: confirmations::parent_recreated,
+    },
+    Scenario {
+        name: "late-attachment",
+        summary: "an isolated node learns of an attachment late, and starts its cursor at the tail",
+        loss: true,
+        program: confirmations::late_attachment,
+    },
+    Scenario {
+        name: "late-cleanup",
+        summary: "a late response about an old attachment removes the new attachment's cursor",
+        loss: false,
+        program: confirmations::late_cleanup,
     },
     Scenario {
         name: "unanswered",
@@ -589,7 +632,7 @@ pub(crate) const PLAYGROUND: &Scenario = &Scenario {
 /// Looks up a scenario by name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Scenario> {
-    ALL.iter().find(|scenario| scenario.name == name)
+    ALL.iter().chain(OWN.get().copied().unwrap_or_default()).find(|scenario| scenario.name == name)
 }
 
 /// The result of a scenario.

@@ -5,6 +5,8 @@
 //! and unused ones are ignored, so a tape survives unrelated code changes. With the same code, a
 //! recorded tape replays its run exactly.
 
+#[cfg_attr(not(feature = "metastore"), expect(dead_code, reason = "for the command line"))]
+pub(crate) mod audit;
 #[cfg_attr(not(feature = "metastore"), path = "no_play.rs")]
 mod play;
 pub mod text;
@@ -12,6 +14,8 @@ pub mod text;
 use crate::choices::{Actor, Stream, decision_key, mix, place_key};
 use crate::profile::Profile;
 pub use play::Play;
+#[cfg(feature = "metastore")]
+pub(crate) use play::parse_cause;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,14 +12,14 @@
 //! op c1 0: kind=put at=1230000
 //! ```
 //!
-//! The tape of a scenario has `scenario NAME GUARD` instead of a profile, and lists the actions
+//! The tape of a scenario has `scenario NAME GUARD [CAUSE]` instead of a profile, and lists the actions
 //! of its script: `act n1 produce 0: records=3`, `act n1>n2 cut 0: do`.
 //!
 //! The first line names format and version; `#` begins a comment. A line is a place and its
 //! decisions: stream, actor (`n` nodes, `c` clients, `n1>n2` a link, numbered from one), a
 //! detail, a number (omitted if it is zero and there is no actor or detail), a colon, then
 //! `name=value`, or the name alone for a plain yes. `.3` after a name is its fourth draw there. A
-//! line that begins with a blank continues the one before. Times are microseconds.
+//! line that is indented and has no place continues the one before. Times are microseconds.
 
 use super::{Decision, Place, Play, Tape, Value};
 use crate::choices::{Actor, Stream};
@@ -131,8 +131,13 @@ impl Tape {
     /// # Errors
     /// [`BadTape`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, BadTape> {
+        Self::parse_lines(text).map(|(tape, _)| tape)
+    }
+
+    /// Also returns the line of each decision.
+    pub(crate) fn parse_lines(text: &str) -> Result<(Self, Vec<usize>), BadTape> {
         let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
-        let first = lines.next().map_or("", |(_, line)| line);
+        let first = lines.next().map(|(_, line)| normalize(line)).unwrap_or_default();
         if first != MAGIC {
             let why = format!(
                 "expected {MAGIC:?}, found {first:?}: this is not a tape, or it has another \
@@ -141,21 +146,24 @@ impl Tape {
             return Err(BadTape { line: 1, why });
         }
         let mut tape = Self::calm(Profile::Default);
-        let mut place = None;
+        let (mut place, mut numbers) = (None, Vec::new());
         for (at, line) in lines {
             parse_line(line, &mut tape, &mut place).map_err(|why| BadTape { line: at + 1, why })?;
+            numbers.resize(tape.decisions.len(), at + 1);
         }
-        Ok(tape)
+        Ok((tape, numbers))
     }
 }
 
-fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<(), String> {
-    let line = line.trim_end();
+/// Removes a comment, and separates the words by single spaces.
+fn normalize(line: &str) -> String {
+    line.split_whitespace().take_while(|word| !word.starts_with('#')).collect::<Vec<_>>().join(" ")
+}
+
+fn parse_line(raw: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<(), String> {
+    let line = normalize(raw);
     if line.is_empty() {
-        return Ok(());
-    }
-    if let Some(comment) = line.strip_prefix('#') {
-        tape.header.push(comment.trim_start().to_owned());
+        tape.header.extend(raw.split_once('#').map(|(_, comment)| comment.trim().to_owned()));
         return Ok(());
     }
     if let Some(name) = line.strip_prefix("profile ") {
@@ -168,15 +176,13 @@ fn parse_line(line: &str, tape: &mut Tape, place: &mut Option<Place>) -> Result<
         tape.play = Some(Play::parse(words)?);
         return Ok(());
     }
-    let words = match line.strip_prefix(' ') {
-        Some(more) => more,
-        None => {
-            let (head, words) = line
-                .split_once(':')
-                .ok_or_else(|| format!("{line:?} needs a colon after its address"))?;
+    let words = match line.split_once(':').filter(|(head, _)| !head.contains('=')) {
+        Some((head, words)) => {
             *place = Some(parse_place(head)?);
             words
         }
+        None if raw.starts_with(char::is_whitespace) => &line,
+        None => return Err(format!("{line:?} needs a colon after its address")),
     };
     let place = place.as_ref().ok_or("a continuation line must follow a decision")?;
     for word in words.split_whitespace() {
