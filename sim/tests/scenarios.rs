@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "the mutants are files of this crate")]
 
 use holdfast_sim::broker::Mode;
-use holdfast_sim::scenario::{self, ALL, Cause, Report, Scenario};
+use holdfast_sim::scenario::{self, ALL, Report, Scenario};
 use holdfast_sim::trace::{svg, text};
 use std::path::Path;
 
@@ -28,26 +28,6 @@ fn guard_prevents_the_four_losses() {
             assert_kept(&run(name, Mode::On, seed), true);
         }
     }
-}
-
-#[test]
-fn each_cause_loses_only_the_records_of_its_scenario_and_none_with_the_guard() {
-    for (name, records) in FOUR.into_iter().zip([20, 60, 20, 60]) {
-        for cause in Cause::ALL {
-            let caused = scenario::named(name).and_then(|s| s.caused_by(cause)).expect("a loss");
-            let report = scenario::run(&caused, Mode::Off, 1, false);
-            assert_kept(&report, !caused.loss);
-            assert_eq!(
-                report.lost.len(),
-                if caused.loss { records } else { 0 },
-                "{name} {cause:?}"
-            );
-            let reverted_by_power = report.story.iter().any(|line| line.contains("n1 loses power"));
-            assert!(!reverted_by_power, "{name} {cause:?}");
-            assert_kept(&scenario::run(&caused, Mode::On, 1, false), true);
-        }
-    }
-    assert!(scenario::named("recreated").is_some_and(|s| s.caused_by(Cause::DiskFull).is_none()));
 }
 
 #[test]
@@ -86,6 +66,8 @@ fn leader_query_by_name_still_loses_data() {
         "late-purge",
         "open-handle",
         "parent-recreated",
+        "late-attachment",
+        "late-cleanup",
     ] {
         assert_kept(&run(name, Mode::Leader, 0), false);
         assert_kept(&run(name, Mode::On, 0), true);

@@ -42,7 +42,7 @@ pub(super) fn linked_topics(driver: &mut ScenarioDriver) -> Result<u64, Violatio
 
 /// Replaces the attachment, and appends 60 records that `retry` must receive. Returns the time at
 /// which R learned of the new attachment.
-pub(super) fn reattach(driver: &mut ScenarioDriver, dead: u64) -> Result<Micros, Violation> {
+fn reattach(driver: &mut ScenarioDriver, dead: u64) -> Result<Micros, Violation> {
     driver.detach(L, "retry")?;
     let live = driver.attach(L, "retry", "orders", 20 * SECOND)?;
     driver.until_current(R)?;
@@ -91,10 +91,16 @@ pub(super) fn advance_cluster(driver: &mut ScenarioDriver) -> Verdict {
 
 /// Stops R with the fault, restarts it after the cluster has advanced, and later lets it catch up.
 fn restart_stale(driver: &mut ScenarioDriver, rollback: Rollback) -> Verdict {
-    rollback.strike(driver)?;
+    rollback.strike(driver, false)?;
     advance_cluster(driver)?;
     let is_unheard = rollback == Rollback::PowerFailure;
-    if is_unheard { driver.start_unheard(R, M) } else { rollback.restart(driver) }?;
+    if is_unheard {
+        driver.start_unheard(R, M)?;
+    } else {
+        // R knows which entries are committed, so only a stalled replay keeps it stale.
+        rollback.restart(driver)?;
+        driver.world.stall_lane(R, Lane::Apply);
+    }
     let (applied, committed) = (applied_index(driver), driver.world.committed_index().0);
     let why = if is_unheard { "its outgoing messages are lost" } else { "its replay stalls" };
     driver.tell_of(
@@ -108,8 +114,10 @@ fn restart_stale(driver: &mut ScenarioDriver, rollback: Rollback) -> Verdict {
     if is_unheard {
         driver.tell_of(R, "can reach the leader again and starts to catch up");
         driver.hear(R);
+    } else {
+        driver.tell_of(R, "continues to replay its log");
+        driver.world.free_lane(R, Lane::Apply);
     }
-    rollback.end_stall(driver);
     driver.until_current(R)
 }
 
@@ -165,7 +173,7 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver, rollback: Rollback) -> V
     // M misses the next entries, so it cannot win against R.
     driver.world.isolate(M);
     reattach(driver, dead)?;
-    rollback.strike(driver)?;
+    rollback.strike(driver, true)?;
     driver.power_cut(L);
     driver.world.rejoin(M);
     driver.world.run_for(300 * MILLI)?;
@@ -188,7 +196,6 @@ pub(super) fn fresh_leader(driver: &mut ScenarioDriver, rollback: Rollback) -> V
     driver.world.run_for(SECOND)?;
     driver.tell("n3's disk recovers, and n2 restarts");
     driver.world.free_lane(M, Lane::Log);
-    rollback.end_stall(driver);
     driver.world.start(L)?;
     driver.until_current(R)?;
     driver.finish(25 * SECOND)

@@ -1,7 +1,7 @@
 //! Scenarios in which a leader's confirmation is missing or misleading: minority leaders, lost
 //! responses, reused names and restored clusters.
 
-use super::broker_losses::{advance_cluster, freeze_checkpoint};
+use super::broker_losses::{advance_cluster, freeze_checkpoint, linked_topics};
 use super::delayed_actions::copied_to;
 use super::driver::{SECOND, ScenarioDriver, off_plot};
 use crate::check::{Verdict, Violation};
@@ -27,7 +27,7 @@ fn split(driver: &mut ScenarioDriver, off: &[usize]) {
 }
 
 /// Undoes [`split`].
-pub(super) fn join(driver: &mut ScenarioDriver, off: &[usize]) {
+fn join(driver: &mut ScenarioDriver, off: &[usize]) {
     let all = driver.world.names().len();
     for node in off {
         for other in (0..all).filter(|other| !off.contains(other)) {
@@ -117,6 +117,40 @@ pub(super) fn unanswered(driver: &mut ScenarioDriver) -> Verdict {
     }
     driver.until_current(R)?;
     driver.finish(3 * SECOND)
+}
+
+/// An isolated follower misses a reattachment and keeps accepting records. When it catches up, it
+/// starts the new cursor at the tail, after those records.
+pub(super) fn late_attachment(driver: &mut ScenarioDriver) -> Verdict {
+    driver.open_led_by(L)?;
+    linked_topics(driver)?;
+    driver.until_current(R)?;
+    driver.world.isolate(R);
+    driver.detach(L, "retry")?;
+    driver.attach(L, "retry", "orders", 20 * SECOND)?;
+    driver.tell_of(R, "is cut off, and misses that retry is reattached to orders");
+    // A connected node would start the new cursor in this time.
+    driver.world.run_for(SECOND)?;
+    driver.produce_all(R, "orders", 60)?;
+    driver.tell_of(R, "acknowledges 60 records for orders, and then reconnects");
+    driver.finish(25 * SECOND)
+}
+
+/// The leader's responses are reordered, so the cleanup of an old cursor removes the new one's file.
+pub(super) fn late_cleanup(driver: &mut ScenarioDriver) -> Verdict {
+    driver.open_led_by(L)?;
+    linked_topics(driver)?;
+    driver.world.run_for(SECOND)?;
+    driver.world.slow_notes(L, R, SECOND);
+    driver.detach(L, "retry")?;
+    driver.question_is_out(R)?;
+    driver.world.slow_notes(L, R, 0);
+    driver.attach(L, "retry", "orders", 20 * SECOND)?;
+    driver.tell("retry is reattached to orders, while responses about its detachment are delayed");
+    driver.world.run_for(3 * SECOND)?;
+    driver.produce_all(R, "orders", 60)?;
+    driver.power_cut(R);
+    driver.finish(25 * SECOND)
 }
 
 /// A cursor's parent is recreated while its node is down. The new parent's offsets start at 0, but

@@ -39,6 +39,8 @@ pub struct ScenarioDriver {
     pub world: Script,
     /// What the brokers check before they destroy data.
     pub mode: Mode,
+    /// False in a control run, which leaves out the fault of its [`super::Cause`].
+    pub(super) has_fault: bool,
     /// The choices before the first draw.
     choices: Choices,
     traced: bool,
@@ -74,12 +76,22 @@ impl ScenarioDriver {
         let mut world = World::scripted_by(choices.clone(), names, setup, trace);
         world.add_brokers(mode);
         let missed = Vec::new();
-        Self { world, mode, choices, traced, missed, lost: None, stands_still: None }
+        Self {
+            world,
+            mode,
+            has_fault: true,
+            choices,
+            traced,
+            missed,
+            lost: None,
+            stands_still: None,
+        }
     }
 
     /// Starts over with nodes of these names.
     pub fn replace_nodes(&mut self, names: &[&str]) {
-        *self = Self::of(names, self.mode, self.choices.clone(), self.traced);
+        let fresh = Self::of(names, self.mode, self.choices.clone(), self.traced);
+        *self = Self { has_fault: self.has_fault, ..fresh };
     }
 
     /// Adds a line of narration.

@@ -7,7 +7,6 @@ use crate::check::Verdict;
 use crate::trace::{What, figure};
 use crate::world::World;
 use crate::world::script::{DiskImage, Part};
-use holdfast_consensus::job::Lane;
 use holdfast_consensus::traits::Applied;
 use holdfast_fsm::Command;
 
@@ -23,7 +22,7 @@ pub(super) enum Rollback {
     PowerFailure,
     /// The store has a current checkpoint but is lost, so startup restores an older snapshot.
     SnapshotRestore,
-    /// Checkpoints do not fit on the disk, and the process exits when its records do not either.
+    /// Checkpoints do not fit on the disk.
     DiskFull,
 }
 
@@ -39,6 +38,10 @@ pub(super) fn applied_index(driver: &ScenarioDriver) -> u64 {
 impl Rollback {
     /// Starts the cluster.
     pub(super) fn open(self, driver: &mut ScenarioDriver) -> Verdict {
+        if self != Self::PowerFailure {
+            // Reordered responses can remove a new cursor, which any restart turns into a loss.
+            driver.world.order_notes();
+        }
         if self == Self::DiskFull {
             driver.world.reserve_store_space();
             // The log has room for the whole run.
@@ -57,34 +60,41 @@ impl Rollback {
         }
     }
 
-    /// Ends the setup with the fault, which stops R.
-    pub(super) fn strike(self, driver: &mut ScenarioDriver) -> Verdict {
+    /// Ends the setup with the fault, which stops R. With `cuts_power`, R also forgets which
+    /// entries are committed, as it always does in a power failure.
+    pub(super) fn strike(self, driver: &mut ScenarioDriver, cuts_power: bool) -> Verdict {
         driver.world.note(None, || What::life(figure::SETUP_DONE, "the setup is complete"));
         if self == Self::PowerFailure {
             driver.power_cut(R);
             return Ok(());
         }
-        // Give checkpoints and the commit index time to become durable, so that a crash alone would
-        // revert nothing.
-        driver.world.run_for(2 * SECOND)?;
+        // Leave time for a checkpoint, so that stopping alone reverts nothing. The commit index
+        // takes a second to become durable.
+        driver.world.run_for(if cuts_power { 300 * MILLI } else { 2 * SECOND })?;
         let is_durable = applied(driver).is_some_and(|applied| applied.durable == applied.last);
-        match (self, is_durable) {
-            (Self::SnapshotRestore, true) => {
-                driver.world.crash(R, false);
-                driver.world.restore(R, &DiskImage::default(), Part::Store);
-                driver.tell_of(R, "stops with a current checkpoint, but its store's file is lost");
-                Ok(())
-            }
-            (Self::DiskFull, false) => exit_on_full_disk(driver),
-            _ => Err(off_plot("the checkpoint of n1 is not the one that the fault needs")),
+        let is_full = self == Self::DiskFull && driver.has_fault;
+        if is_durable == is_full {
+            return Err(off_plot("the checkpoint of n1 is not the one that the fault needs"));
         }
+        match (cuts_power, is_full) {
+            (true, _) => driver.power_cut(R),
+            (false, true) => exit_on_full_disk(driver)?,
+            (false, false) => driver.world.crash(R, false),
+        }
+        if is_full {
+            driver.world.disk(R).set_budget(None);
+            driver.tell("an operator frees space on n1");
+        } else if driver.has_fault {
+            driver.world.restore(R, &DiskImage::default(), Part::Store);
+            driver.tell_of(R, "stops with a current checkpoint, but its store's file is lost");
+        }
+        Ok(())
     }
 
-    /// Starts R with reverted metadata. Except after a power failure, R knows which entries are
-    /// committed, so only a stalled replay keeps it stale. [`Self::end_stall`] ends that.
+    /// Starts R with reverted metadata.
     pub(super) fn restart(self, driver: &mut ScenarioDriver) -> Verdict {
         driver.world.start(R)?;
-        if self == Self::SnapshotRestore {
+        if self == Self::SnapshotRestore && driver.has_fault {
             let is_restored = |world: &World| {
                 world.status(R).is_some_and(|n1| n1.applied.last.index == n1.snapshot)
             };
@@ -96,18 +106,7 @@ impl Rollback {
             }
             driver.tell_of(R, "restores its store from the snapshot");
         }
-        if self != Self::PowerFailure {
-            driver.world.stall_lane(R, Lane::Apply);
-        }
         Ok(())
-    }
-
-    /// Lets R replay its log.
-    pub(super) fn end_stall(self, driver: &mut ScenarioDriver) {
-        if self != Self::PowerFailure {
-            driver.tell_of(R, "continues to replay its log");
-            driver.world.free_lane(R, Lane::Apply);
-        }
     }
 }
 
@@ -132,6 +131,9 @@ fn block_checkpoints(driver: &mut ScenarioDriver) -> Verdict {
     driver.lead(L)?;
     driver.until_current(R)?;
     driver.world.run_for(SECOND)?;
+    if !driver.has_fault {
+        return Ok(());
+    }
     let disk = driver.world.disk(R);
     let is_durable = |world: &World| {
         world.status(R).is_some_and(|n1| n1.applied.durable.index >= world.committed_index())
@@ -165,8 +167,6 @@ fn exit_on_full_disk(driver: &mut ScenarioDriver) -> Verdict {
     if driver.produce(R, "orders", 1)? > 0 || driver.world.is_running(R) {
         return Err(off_plot("n1 survives a write to its full disk"));
     }
-    driver.tell_of(R, "has no space for the next record and exits; an operator frees space");
-    driver.world.run_for(100 * MILLI)?;
-    driver.world.disk(R).set_budget(None);
-    Ok(())
+    driver.tell_of(R, "has no space for the next record and exits");
+    driver.world.run_for(100 * MILLI)
 }

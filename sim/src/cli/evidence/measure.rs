@@ -88,7 +88,9 @@ fn lost_by_cause(name: &str) -> Result<Row, String> {
         let scenario = scenario.ok_or("it is not one of the four losses")?;
         let lost =
             |mode| lost_records(&scenario, mode).map_err(|e| format!("{}, {e}", cause.name()));
-        Ok((cause.name(), format!("{} / {}", lost(Mode::Off)?, lost(Mode::On)?)))
+        let cells = Mode::ALL.into_iter().map(lost).collect::<Result<Vec<_>, _>>()?;
+        let is_kept = cells.iter().all(|cell| cell == "0");
+        Ok((cause.name(), if is_kept { "no such loss".to_owned() } else { cells.join(" / ") }))
     };
     Cause::ALL.into_iter().map(cell).collect::<Result<Vec<_>, _>>().map(row)
 }

@@ -41,6 +41,8 @@ pub(in crate::world) struct Brokers {
     story: Vec<Line>,
     /// The extra delay of broker messages, by sender and receiver.
     slow: BTreeMap<(usize, usize), Micros>,
+    /// True if broker messages have no jitter, so that none overtakes another.
+    is_ordered: bool,
     /// The minimum age in milliseconds at which tombstones are removed. `None` keeps them.
     keep_tombstones: Option<u64>,
 }
@@ -87,6 +89,7 @@ impl World {
             next_record: 0,
             story: Vec::new(),
             slow: BTreeMap::new(),
+            is_ordered: false,
             keep_tombstones: None,
         });
     }
@@ -259,11 +262,9 @@ impl World {
                     return Ok(());
                 }
                 let jitter = self.choices.between(Stream::Network, 0, self.setup.jitter);
-                let slow = self
-                    .subject
-                    .brokers
-                    .as_ref()
-                    .and_then(|b| b.slow.get(&(node, target)).copied());
+                let brokers = self.subject.brokers.as_ref();
+                let jitter = if brokers.is_some_and(|b| b.is_ordered) { 0 } else { jitter };
+                let slow = brokers.and_then(|b| b.slow.get(&(node, target)).copied());
                 let life = self.nodes[target].life;
                 let event = Event::Subject(Timer::BrokerNote { nodes: [node, target], life, note });
                 let delay = self.setup.delay + jitter + slow.unwrap_or(0);

@@ -18,6 +18,11 @@ impl Script {
         }
     }
 
+    /// Delivers later broker messages in the order in which they are sent.
+    pub(crate) fn order_notes(&mut self) {
+        self.world.subject.brokers.iter_mut().for_each(|brokers| brokers.is_ordered = true);
+    }
+
     /// Adds a delay to broker messages from one node to another.
     pub fn slow_notes(&mut self, from: usize, to: usize, by: Micros) {
         let by = self.amount(Actor::Link(from, to), "slow-notes", "by", by);
