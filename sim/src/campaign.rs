@@ -8,6 +8,7 @@ use crate::check::{Verdict, Violation};
 use crate::choices::{Choices, Stream};
 use crate::faults::Faults;
 use crate::hash::TraceHash;
+use crate::history::History;
 use crate::marks;
 use crate::playground;
 use crate::profile::{Profile, Trigger};
@@ -156,9 +157,27 @@ pub fn run_source(source: &Source, watch: Watch) -> Run {
     Run { seed: source.seed(), ..run }
 }
 
+/// Runs a seed or a tape to its end or its first violation, and returns the history that the
+/// clients observed. Scenarios and playground sessions record none.
+#[must_use]
+pub fn history_of(source: &Source) -> Option<History> {
+    let (choices, profile) = match source {
+        Source::Seed(seed, profile) => (Choices::new(*seed), *profile),
+        Source::Tape(tape) if tape.play.is_none() && !playground::is_session(tape) => {
+            (Choices::replay(tape.index()), tape.profile)
+        }
+        Source::Tape(_) | Source::Play(..) => return None,
+    };
+    let mut world = World::of(choices, profile, Trace::default());
+    catch_violation(|| world.run_within(Micros::MAX, None));
+    let history = world.client_history();
+    discard(world);
+    Some(history)
+}
+
 /// Runs a scenario. Lost records count as a violation.
 fn run_play(play: Play, seed: u64, choices: Choices, watch: Watch) -> Run {
-    let report = scenario::run_by(play.scenario(), play.guard, choices, watch.trace);
+    let report = scenario::run_by(&play.variant(), play.guard, choices, watch.trace);
     let violation = report.broken();
     let mut trace = report.trace;
     trace.conclude(violation.as_ref());

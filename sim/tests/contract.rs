@@ -18,7 +18,7 @@ fn kind(value: &Value) -> String {
     }
 }
 
-fn run(request: &str) -> Output {
+pub(crate) fn run(request: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_holdfast-sim"))
         .args(request.split(' '))
         .output()

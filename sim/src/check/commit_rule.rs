@@ -11,6 +11,7 @@
 //! message matched (KAFKA-14704), counted entries before they were durable (etcd #14370), and
 //! consulted only one half of a joint configuration (braft #410).
 
+use super::quorum::Quorum;
 use super::{Verdict, Violation};
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Term};
 
@@ -56,7 +57,7 @@ pub fn check(claim: &Claim<'_>, holds: impl Fn(MemberId) -> bool) -> Verdict {
     for half in [&membership.voters, &membership.outgoing] {
         let holders = half.iter().filter(|m| holds(**m)).count();
         let is_unused = half.is_empty() && !membership.voters.is_empty();
-        if !is_unused && holders * 2 <= half.len() {
+        if !is_unused && holders < Quorum::Replication.size(half.len()) {
             return violation(format!(
                 "{who} commits {through}, which is durable on only {holders} of {} voters",
                 half.len()

@@ -10,6 +10,7 @@
 //! its own term (the bug in single-server changes, raft-dev 2015).
 
 use super::log_matching::History;
+use super::quorum::Quorum;
 use super::{Verdict, Violation};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Body, Entry, Index, LogId, MemberId, Membership};
@@ -165,22 +166,18 @@ fn disjoint_quorums(old: &Membership, new: &Membership) -> Option<(Vec<MemberId>
         all.filter(|(n, _)| mask >> n & 1 == 1).map(|(_, m)| *m).collect::<Vec<_>>()
     };
     let sides = (0..1u32 << voters.len()).map(|mask| (side(mask), side(!mask)));
-    sides.into_iter().find(|(one, other)| decides(old, one) && decides(new, other))
+    sides.into_iter().find(|(one, other)| {
+        Quorum::INTERSECTING.iter().any(|(a, b)| {
+            a.is_met(old, |m| one.contains(&m)) && b.is_met(new, |m| other.contains(&m))
+        })
+    })
 }
 
-/// Returns true if these members are a majority of every voter set. This is independent of the
+/// Returns true if these members can elect a leader and commit. This is independent of the
 /// quorum code under test.
 #[must_use]
 pub fn decides(membership: &Membership, members: &[MemberId]) -> bool {
-    is_quorum_by(membership, |member| members.contains(&member))
-}
-
-/// Like [`decides`], for the members that satisfy a predicate.
-pub(super) fn is_quorum_by(membership: &Membership, counts: impl Fn(MemberId) -> bool) -> bool {
-    let halves = [&membership.voters, &membership.outgoing];
-    let majority =
-        |half: &Vec<MemberId>| half.iter().filter(|m| counts(**m)).count() * 2 > half.len();
-    majority(halves[0]) && (halves[1].is_empty() || majority(halves[1]))
+    Quorum::Both.is_met(membership, |member| members.contains(&member))
 }
 
 fn violation(what: String) -> Verdict {

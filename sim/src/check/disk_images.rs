@@ -5,6 +5,7 @@
 
 use super::commit_safety::Committed;
 use super::ground_truth::GroundTruth;
+use super::quorum::Quorum;
 use super::{Verdict, Violation};
 use crate::shadow::Shadow;
 use holdfast_consensus::fault::LogFault;
@@ -163,7 +164,7 @@ pub fn check_quorum(
     for half in [&membership.voters, &membership.outgoing] {
         let holders =
             images.iter().filter(|(m, image)| half.contains(m) && image.holds(last)).count();
-        if !half.is_empty() && holders * 2 <= half.len() {
+        if !half.is_empty() && holders < Quorum::Replication.size(half.len()) {
             return violation(format!(
                 "{last} is committed, but only {holders} of {} disks have it",
                 half.len()

@@ -3,7 +3,7 @@
 //! leadership only to a voter that has the entry named in the request (dissertation 3.10). It
 //! starts no membership change that depends on a member which is down.
 
-use super::configurations::is_quorum_by;
+use super::quorum::Quorum;
 use super::responses::Responses;
 use super::step::{Effect, Input, Step};
 use super::{Verdict, commit_rule};
@@ -93,7 +93,7 @@ fn check_change(step: &Step<'_, impl StateMachine>, responses: &Responses) -> Ve
             || peer.is_up() && peer.last_contact + step.config.election_max >= step.now
     };
     let is_fit = |voter| old.voters.contains(voter) || responses.peer(*voter).is_up();
-    if is_quorum_by(new, responds) && new.voters.iter().all(is_fit) {
+    if Quorum::Replication.is_met(new, responds) && new.voters.iter().all(is_fit) {
         return Ok(());
     }
     step.violates(PROPERTY, format!("starts a change that needs a member which is down: {new:?}"))

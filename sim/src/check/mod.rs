@@ -29,6 +29,7 @@ pub mod model;
 pub mod placement;
 pub mod progress;
 pub mod promises;
+pub(crate) mod quorum;
 mod read_quorum;
 pub mod read_your_writes;
 #[cfg(feature = "metastore")]

@@ -1,6 +1,7 @@
 //! What a leader has sent and received in its term. The step checkers use this model instead of the
 //! leader's own progress records.
 
+use super::quorum::Quorum;
 use super::step::Step;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::traits::StateMachine;
@@ -60,7 +61,8 @@ impl Responses {
     /// step that requests it, which may have served a read first.
     pub(super) fn lease(&self, step: &Step<'_, impl StateMachine>) -> Micros {
         let ends = self.peers.values().map(|peer| peer.lease).chain([Micros::MAX]);
-        let granted = |end: &Micros| step.has_quorum(|member| self.peer(member).lease >= *end);
+        let granted =
+            |end: &Micros| step.has(Quorum::Election, |member| self.peer(member).lease >= *end);
         let end = ends.filter(granted).max().unwrap_or(0);
         self.transferred.map_or(end, |at| end.min(at + 1))
     }

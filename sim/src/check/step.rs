@@ -3,9 +3,9 @@
 //! The step checkers compare each decision of a replica with the inputs that it has received. They
 //! report a broken rule in the step that breaks it, even if no data is lost in that run.
 
-use super::configurations::is_quorum_by;
 use super::leadership::Leadership;
 use super::leases::{self, Grants};
+use super::quorum::Quorum;
 use super::read_quorum::Reads;
 use super::responses::Responses;
 use super::storage::Storage;
@@ -68,10 +68,15 @@ pub(crate) struct Step<'a, M: StateMachine> {
 }
 
 impl<M: StateMachine> Step<'_, M> {
-    /// True if the replica and the peers that satisfy the predicate are a quorum of voters.
+    /// True if the replica and the peers that satisfy the predicate are a replication quorum.
     pub(crate) fn has_quorum(&self, peer: impl Fn(MemberId) -> bool) -> bool {
+        self.has(Quorum::Replication, peer)
+    }
+
+    /// Like [`Self::has_quorum`], for any kind of quorum.
+    pub(crate) fn has(&self, quorum: Quorum, peer: impl Fn(MemberId) -> bool) -> bool {
         let counts = |member| member == self.config.member || peer(member);
-        self.memberships.iter().any(|membership| is_quorum_by(membership, counts))
+        self.memberships.iter().any(|membership| quorum.is_met(membership, counts))
     }
 
     /// The messages that the step sends, with their receivers.

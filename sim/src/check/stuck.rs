@@ -4,6 +4,7 @@
 //! majority of voters is running, connected, has disk space and has all committed entries. A stall
 //! is then a bug.
 
+use super::quorum::Quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -65,7 +66,7 @@ pub fn blame(voters: &[Fact], halves: &[Vec<usize>]) -> Blame {
     };
     let lacks_majority = |group: &[usize]| {
         let agree = |half: &&Vec<usize>| half.iter().filter(|v| group.contains(v)).count();
-        halves.iter().find(|half| agree(half) <= half.len() / 2)
+        halves.iter().find(|half| agree(half) < Quorum::Both.size(half.len()))
     };
     if let Some(half) = lacks_majority(&able) {
         return Blame::Faults(too_few(voters, half));
@@ -121,7 +122,7 @@ fn too_few(voters: &[Fact], half: &[usize]) -> String {
         format!("{} {what}", voter.name)
     });
     let why = why.collect::<Vec<_>>().join(", ");
-    let (needed, all) = (half.len() / 2 + 1, half.len());
+    let (needed, all) = (Quorum::Both.size(half.len()), half.len());
     format!("faults explain the stall: {needed} of {all} voters are needed, {why}")
 }
 

@@ -7,6 +7,7 @@
 //! - It leads only with a quorum of votes for that term.
 
 use super::Verdict;
+use super::quorum::Quorum;
 use super::step::{Effect, Input, Step};
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::message::Message;
@@ -127,7 +128,8 @@ impl Voting {
         role: RoleKind,
         term: Term,
     ) -> Verdict {
-        let won = |pre| step.has_quorum(|voter| self.grants.contains(&(term, pre, voter)));
+        let won =
+            |pre| step.has(Quorum::Election, |voter| self.grants.contains(&(term, pre, voter)));
         // A member may campaign while the configuration that removes it is uncommitted.
         let may_vote = step.before.configured > step.before.commit
             || step.memberships.iter().any(|membership| membership.is_voter(step.config.member));

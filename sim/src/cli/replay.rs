@@ -1,15 +1,15 @@
 //! `replay`: one seed or tape again.
 
-use super::source::{Origin, source};
+use super::source::{Origin, run_watched, source};
 use super::trace::write_trace;
-use super::watchdog::{self, Watchdog};
-use super::{Exit, passed, seconds};
+use super::{Exit, USAGE, fail, passed, seconds, write_file};
+use crate::campaign::{Source, Watch, history_of, run_source};
+use crate::{choices::Choices, profile::Setup};
 use clap::Args;
-use holdfast_sim::campaign::{Source, Watch, run_source};
 
 /// Replay one seed or tape.
 #[derive(Args)]
-pub(crate) struct Replay {
+pub struct Replay {
     /// A seed, or the path of a tape file.
     source: String,
     #[command(flatten)]
@@ -18,29 +18,59 @@ pub(crate) struct Replay {
     /// and text otherwise (`-` for standard output).
     #[arg(long, value_name = "FILE")]
     trace: Option<String>,
+    /// Write the clients' operations to this file: Jepsen's EDN for .edn, and otherwise the JSON
+    /// Lines that `check-history` reads (`-` prints them instead of the summary).
+    #[arg(long, value_name = "FILE")]
+    history: Option<String>,
+}
+
+fn write_history(path: &str, source: &Source) -> Exit {
+    let why = "scenarios and playground sessions record no history; use a seed or tape of `run`";
+    let history = history_of(source).ok_or_else(|| fail(USAGE, format!("--history: {why}")))?;
+    if history.operations.is_empty() {
+        eprintln!("the history is empty, because no client used a key; try another seed");
+    }
+    match path.rsplit_once('.') {
+        Some((_, "edn")) => write_file(path, &history.to_edn()),
+        _ => write_file(path, &history.to_json_lines()),
+    }
+}
+
+fn print_settings(setup: &Setup) {
+    let Setup { nodes, spares, clients, workload, heartbeat, lease, delay, jitter, loss, .. } =
+        setup;
+    let mut faults: Vec<_> = setup.faults.iter().map(|fault| fault.name()).collect();
+    faults.sort_unstable();
+    faults.dedup();
+    eprintln!(
+        "settings: nodes {nodes} ({spares} spare), clients {clients}, workload {workload:?}, \
+         heartbeat {heartbeat} us, lease {lease} us\n\
+         network: delay {delay} us, jitter {jitter} us, loss {loss} in 1000\nfaults: [{}]",
+        faults.join(", ")
+    );
 }
 
 impl Replay {
-    pub(crate) fn execute(self) -> Exit {
-        let Self { source: named, origin, trace } = self;
+    pub fn execute(self) -> Exit {
+        let Self { source: named, origin, trace, history } = self;
         let source = source(&named, &origin)?;
-        let of_tape = matches!(source, Source::Tape(_));
-        let watch = Watch { trace: trace.is_some(), tape: of_tape, ..Watch::default() };
-        let run = match watch.trace {
-            // A trace needs memory in proportion to the length of the run.
-            true => run_source(&source, watch),
-            false => Watchdog::during(
-                |_, evidence| println!("FAILED {}: {evidence}", watchdog::PROPERTY),
-                |watchdog| watchdog.watch(0, || run_source(&source, watch)),
-            ),
-        };
-        if let Source::Tape(tape) = &source
-            && let Some(note) = tape.describe_unused(&run.tape)
-        {
-            eprintln!("{named}: {note}");
+        if let Source::Seed(seed, profile) = source {
+            print_settings(&Setup::draw(profile, &mut Choices::new(seed)));
         }
+        let run = match trace {
+            // A trace needs memory in proportion to the length of the run.
+            Some(_) => run_source(&source, Watch { trace: true, ..Watch::default() }),
+            None => run_watched(&source),
+        };
         if let Some(path) = trace {
             write_trace(&path, &named, &run, &source)?;
+        }
+        if let Some(path) = history {
+            write_history(&path, &source)?;
+            if path == "-" {
+                run.violation.iter().for_each(|violation| eprintln!("FAILED {violation}"));
+                return passed(run.violation.is_none());
+            }
         }
         for line in &run.story {
             println!("{line}");

@@ -1,5 +1,6 @@
 //! The checkers' model of log entries and quorums. It is independent of the quorum code under test.
 
+use crate::check::quorum::Quorum;
 use holdfast_consensus::{Body, Entry, MemberId, Membership};
 use std::fmt;
 
@@ -71,17 +72,17 @@ impl Configuration {
     }
 
     /// True if these members are a quorum.
-    pub(super) const fn is_quorum(self, members: Set) -> bool {
-        const fn is_majority(half: Set, members: Set) -> bool {
-            (half & members).count_ones() * 2 > half.count_ones()
-        }
-        is_majority(self.voters, members)
-            && (self.outgoing == 0 || is_majority(self.outgoing, members))
+    pub(super) fn is_quorum(self, quorum: Quorum, members: Set) -> bool {
+        let count = |set: Set| set.count_ones() as usize;
+        let is_met = |half: Set| count(half & members) >= quorum.size(count(half));
+        is_met(self.voters) && (self.outgoing == 0 || is_met(self.outgoing))
     }
 
     /// Finds a quorum of this configuration whose complement is a quorum of `other`.
     pub(super) fn disjoint_quorum(self, other: Self) -> Option<Set> {
-        (0..=Set::MAX).find(|members| self.is_quorum(*members) && other.is_quorum(!members))
+        Quorum::INTERSECTING.into_iter().find_map(|(a, b)| {
+            (0..=Set::MAX).find(|set| self.is_quorum(a, *set) && other.is_quorum(b, !set))
+        })
     }
 }
 
@@ -117,6 +118,7 @@ pub(super) fn show((term, payload): Cell) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use Quorum::Both;
 
     const fn of(voters: Set, outgoing: Set) -> Configuration {
         Configuration { voters, outgoing, learners: 0 }
@@ -124,11 +126,11 @@ mod tests {
 
     #[test]
     fn joint_quorum_needs_both_majorities() {
-        assert!(of(0b0111, 0).is_quorum(0b0011));
-        assert!(!of(0b1111, 0).is_quorum(0b0011), "half is no majority");
-        assert!(!of(0b1011, 0b0111).is_quorum(0b1001), "the outgoing voters are asked too");
-        assert!(of(0b1011, 0b0111).is_quorum(0b0011));
-        assert!(!of(0, 0).is_quorum(0b1111), "no voters");
+        assert!(of(0b0111, 0).is_quorum(Both, 0b0011));
+        assert!(!of(0b1111, 0).is_quorum(Both, 0b0011), "half is no majority");
+        assert!(!of(0b1011, 0b0111).is_quorum(Both, 0b1001), "the outgoing voters are asked too");
+        assert!(of(0b1011, 0b0111).is_quorum(Both, 0b0011));
+        assert!(!of(0, 0).is_quorum(Both, 0b1111), "no voters");
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::catalog::{Catalog, Outcome, View, number};
 #[cfg(test)]
 use super::cell::Payload;
 use super::cell::{Cell, Configuration, Set, names, same, show};
+use crate::check::quorum::Quorum;
 use crate::check::{
     Verdict, Violation, commit_safety, durability, election_safety, leader_completeness,
     log_matching, progress, reads,
@@ -192,7 +193,7 @@ impl History {
         }
         for (at, (cell, _, by)) in self.committed.iter().enumerate() {
             let holders = set(views, |view| holds(catalog.log(view.image), at, *cell));
-            if !by.is_quorum(holders) {
+            if !by.is_quorum(Quorum::Replication, holders) {
                 let what = format!(
                     "{} at i{} is committed but durable only on {}; it needs a majority \
                      of {by}",
@@ -216,7 +217,7 @@ impl History {
         let mut has_winner = false;
         for (n, view) in views.iter().enumerate().filter(|(_, view)| view.would_campaign) {
             let voters = set(views, |voter| voter.last <= view.last);
-            if !view.configuration.is_quorum(voters) {
+            if !view.configuration.is_quorum(Quorum::Election, voters) {
                 continue;
             }
             has_winner = true;

@@ -13,6 +13,7 @@
 //! outcome may take effect once at any time after its invocation. Keys are checked separately,
 //! because linearizability is a local property (Herlihy and Wing 3.3).
 
+mod export;
 pub mod lines;
 pub mod oracle;
 pub mod recorder;

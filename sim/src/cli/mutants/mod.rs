@@ -26,6 +26,14 @@ use std::time::{Duration, Instant};
 /// Where the patches are, in the workspace.
 const PATCHES: &str = "sim/mutants";
 
+/// The subdirectory with variants of the protocol.
+const VARIANTS: &str = "variants";
+
+/// True if the header says `property: none`: the patch is a safe variant, which must survive.
+fn is_safe(mutant: &Mutant) -> bool {
+    mutant.properties == ["none"]
+}
+
 /// Inject known bugs and check that they are detected.
 #[derive(Args)]
 pub(crate) struct Mutants {
@@ -115,10 +123,15 @@ impl Mutants {
         result.map_err(fail)?
     }
 
-    /// Returns the selected mutants, sorted by name.
+    /// Returns the selected mutants and then the variants, each sorted by name.
     fn chosen(&self, root: &Path) -> Result<Vec<PatchFile>, String> {
         let folder = self.patches.clone().unwrap_or_else(|| root.join(PATCHES));
         let mut all = files::load(&folder, !self.seeds_alone)?;
+        // Variants are maintained with the mutants, but run only by name.
+        let is_maintenance = self.check || self.compile || self.rebase.is_some();
+        if (is_maintenance || !self.names.is_empty()) && folder.join(VARIANTS).is_dir() {
+            all.extend(files::load(&folder.join(VARIANTS), !self.seeds_alone)?);
+        }
         if all.is_empty() {
             return Err(format!("{} has no files named *.patch", folder.display()));
         }
@@ -345,9 +358,10 @@ fn depth(mutant: &Mutant) -> usize {
     mutant.patch.paths().map(of).min().unwrap_or(CRATES.len())
 }
 
-/// Combines the detections from `of` seed ranges. A mutant is killed if most ranges detect it.
+/// Combines the detections from `of` seed ranges. A mutant is killed if most ranges detect it,
+/// and a safe variant if any does.
 fn combine(mutant: &Mutant, seen: Vec<Detection>, of: usize) -> Fate {
-    if seen.len() * 2 <= of {
+    if seen.len() * 2 <= of && !is_safe(mutant) {
         return Fate::Survived { seen_in: seen.len() };
     }
     let as_expected =

@@ -1,6 +1,6 @@
 //! Reports the results of mutants as a text table, as Markdown or as JSON.
 
-use super::{Detection, Fate, Row};
+use super::{Detection, Fate, Row, is_safe};
 use holdfast_sim::mutants::{Detect, Mutant, median};
 use serde_json::{Value, json};
 
@@ -27,6 +27,7 @@ pub(super) fn line(mutant: &Mutant, fate: &Fate) -> String {
                 by.seconds
             )
         }
+        Fate::Survived { .. } if is_safe(mutant) => format!("{name:<36} survived  as required\n"),
         Fate::Survived { .. } if mutant.properties.is_empty() => format!("{name:<36} SURVIVED\n"),
         Fate::Survived { seen_in } => {
             format!(
@@ -49,10 +50,14 @@ fn counts(rows: &[Row]) -> [usize; 4] {
 }
 
 impl Report {
-    /// True if every one was killed, and nothing failed without them.
+    /// True if only the safe variants survived, and nothing failed without them.
     pub(super) fn is_good(&self) -> bool {
-        let killed = |row: &Row| matches!(row.fate, Fate::Killed { .. });
-        self.rows.iter().all(killed) && self.unmutated_failures.is_empty()
+        let is_good = |row: &Row| match row.fate {
+            Fate::Killed { .. } => !is_safe(&row.mutant),
+            Fate::Survived { .. } => is_safe(&row.mutant),
+            Fate::Broken(_) => false,
+        };
+        self.rows.iter().all(is_good) && self.unmutated_failures.is_empty()
     }
 
     /// The processor seconds until detection of each mutant that random seeds killed.
@@ -154,4 +159,22 @@ fn as_object(row: &Row) -> Value {
         object.extend(more);
     }
     object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{combine, detection_of};
+    use super::*;
+
+    #[test]
+    fn safe_variant_must_survive_in_every_range() {
+        let text = include_str!("../../../mutants/variants/flexible-quorums.patch");
+        for detection in [None, detection_of(&["durability".into()], &[], &[], 1.0)] {
+            let mutant = Mutant::read("safe", text).expect("valid");
+            let fate = combine(&mutant, Vec::from_iter(detection.clone()), 3);
+            let rows = vec![Row { mutant, fate }];
+            let report = Report { rows, unmutated_failures: Vec::new(), wall: 0.0 };
+            assert_eq!(report.is_good(), detection.is_none());
+        }
+    }
 }

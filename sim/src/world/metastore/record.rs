@@ -2,7 +2,7 @@
 //! registers.
 
 use super::clients::{Operation, ReadResult};
-use crate::history::{Action, NOTHING};
+use crate::history::{Action, History, NOTHING};
 use crate::world::World;
 use bytes::Bytes;
 use holdfast_fsm::{Answer, Command, Current};
@@ -13,6 +13,11 @@ pub(super) fn process_of(client: usize) -> u32 {
 }
 
 impl World {
+    /// Returns the history that the clients have observed so far.
+    pub(crate) fn client_history(&self) -> History {
+        self.subject.checks.recorder.history()
+    }
+
     /// Records an attempt. A write starts at its first attempt, because all attempts share one
     /// session and sequence number. A read starts again with each attempt.
     pub(super) fn record_attempt(&mut self, client: usize) {
