@@ -9,6 +9,7 @@ use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::process::PEER_PORT;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use holdfast::{App, Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
+use holdfast_durable::internal::version_of;
 use holdfast_host::{AppMachine, CallError, internal::Listener};
 use std::{any::Any, borrow, cell::RefCell, time::Duration};
 
@@ -194,6 +195,12 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
         }
     }
 
+    /// True if a member runs another version. Unlike the status, this includes one whose removal is not committed.
+    fn is_mixed(&self) -> bool {
+        let builds = holdfast_host::AsHost::core(&self.inner).member_builds();
+        builds.into_iter().map(|it| version_of(it.runs?.1)).any(|it| it != Some(A::VERSION))
+    }
+
     async fn write(&self, host: &Host<A>, call: Slot) -> Outcome {
         let (world, version, start) = (self.world, host.status().version, self.world.now());
         let method = Method::of(&call);
@@ -231,9 +238,7 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
                 ErrorKind::Unknown => (true, is_repeated),
                 ErrorKind::Unavailable => (true, true),
                 // Such a command is encoded without names, which needs the same build everywhere.
-                ErrorKind::OlderMember if method == Method::Oversized => {
-                    (host.status().members.iter().any(|it| it.version != Some(A::VERSION)), true)
-                }
+                ErrorKind::OlderMember if method == Method::Oversized => (self.is_mixed(), true),
                 ErrorKind::OlderMember => (version < Some(*needs), true),
                 ErrorKind::Invalid => (method == Method::Oversized, false),
                 ErrorKind::Conflict => (
