@@ -13,6 +13,7 @@ mod device;
 mod error;
 mod huge;
 mod peers;
+mod prerequisites;
 mod process;
 mod race;
 mod read;
@@ -21,7 +22,7 @@ mod report;
 mod turns;
 mod usage;
 
-use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum, value_parser};
 use error::CompareError;
 use report::Report;
 use std::cell::OnceCell;
@@ -29,8 +30,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 use tempfile::TempDir;
-
-const ETCD_VERSION: &str = "etcd Version: 3.4.23";
 
 /// The node's allocator, for every library.
 #[global_allocator]
@@ -89,8 +88,8 @@ struct Options {
     /// Parts to run, separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
     parts: Vec<Part>,
-    /// Also write the tables into the performance page and the README
-    #[arg(long, conflicts_with = "parts")]
+    /// Also write the tables into the performance page and the README; api, ranges and large go together
+    #[arg(long)]
     write: bool,
     /// The holdfast binary [default: built from this checkout with --release]
     #[arg(long)]
@@ -117,6 +116,11 @@ fn in_checkout(path: &str) -> PathBuf {
 }
 
 impl Options {
+    fn parts(&self) -> Vec<Part> {
+        let is_selected = |part: &Part| self.parts.is_empty() || self.parts.contains(part);
+        Part::value_variants().iter().copied().filter(is_selected).collect()
+    }
+
     /// A scratch directory that is removed when dropped.
     fn scratch(&self) -> Result<TempDir, CompareError> {
         tempfile::Builder::new()
@@ -138,20 +142,8 @@ impl Options {
 }
 
 fn measure(options: &Options, report: &mut Report) -> Result<(), CompareError> {
-    let is_selected = |part: &&Part| options.parts.is_empty() || options.parts.contains(part);
-    let parts: Vec<_> = Part::value_variants().iter().filter(is_selected).collect();
-    if parts.iter().any(|part| !matches!(part, Part::Huge | Part::Cores | Part::Log)) {
-        let tests = if parts.contains(&&Part::Kube) { "kube" } else { "etcdctl" };
-        let mut install = std::process::Command::new(in_checkout("net/scripts/etcd/install"));
-        process::output(install.args(["etcdctl", tests]), "install etcd and its clients")?;
-        let version =
-            process::output(process::command("etcd".as_ref()).arg("--version"), "run etcd")?;
-        if options.write && version.lines().next() != Some(ETCD_VERSION) {
-            let why = format!("the pages describe `{ETCD_VERSION}`, but the PATH has {version}");
-            return Err(CompareError::peer("harness", "check etcd's version", why));
-        }
-    }
-    for part in parts {
+    prerequisites::check(options, report)?;
+    for part in options.parts() {
         let began = Instant::now();
         match part {
             Part::Api => race::api(options, report)?,
@@ -179,6 +171,10 @@ fn run(Cli { options, command }: Cli) -> Result<(), CompareError> {
         Some(Command::EtcdScenario(args)) => cluster::etcd_scenario::run(&args),
         Some(Command::Exec(args)) => process::exec(&args),
         Some(Command::Child(args)) => child::run(&args),
+        None if options.write && !prerequisites::tables_are_whole(&options.parts) => {
+            let why = "api, ranges and large share tables, so --write needs all of them or none";
+            Cli::command().error(clap::error::ErrorKind::ArgumentConflict, why).exit()
+        }
         None => {
             let mut report = Report::default();
             // The rows that were complete are printed even if a later part fails.
@@ -186,8 +182,8 @@ fn run(Cli { options, command }: Cli) -> Result<(), CompareError> {
             report.print();
             measured?;
             if options.write {
-                report.write(&in_checkout("book/src/performance.md"))?;
-                report.write(&in_checkout("README.md"))?;
+                report.write(&in_checkout("book/src/performance.md"), options.parts.is_empty())?;
+                report.write(&in_checkout("README.md"), options.parts.is_empty())?;
             }
             Ok(())
         }

@@ -35,9 +35,15 @@ pub(crate) fn api(options: &Options, report: &mut Report) -> Outcome {
     row(&full, API, Metric::P99, "their 99th percentile, ms");
     row(&full, API_AND_README, Metric::Memory, "memory during those writes, MiB");
     row(&full, API, Metric::Anonymous, "the same without mapped files, MiB");
+    row(&full, API_AND_README, Metric::Disk, "disk space of a member after them, MiB");
     let reads =
         turns.run(GRPC, |it, way| it.measure(way, Load { op: Op::Linearizable, ..writes(3) }))?;
     row(&reads, API_AND_README, Metric::Rate, "linearizable reads per second");
+    for (op, name) in [(Op::Put, "writes"), (Op::Linearizable, "linearizable reads")] {
+        let alone =
+            turns.run(GRPC, |it, way| it.measure(way, Load { op, ..Load::writes(1, 3) }))?;
+        row(&alone, API, Metric::Rate, &format!("{name} per second, 1 client"));
+    }
     for streams in [30, 1000] {
         let watch = Scenario::Watch { watchers: 1000, streams };
         let results = turns.run(GRPC, |it, _| it.measure_scenario(watch, 2))?;
@@ -83,8 +89,7 @@ pub(crate) fn kube(options: &Options, report: &mut Report) -> Outcome {
     turns.rounds = turns.rounds.min(2);
     let results = turns.run(GRPC, |it, _| it.measure_kube(OBJECTS))?;
     for (metric, what) in [
-        (Metric::Rate, "objects created per second"),
-        (Metric::Cpu, "CPU time of the members for each, including the restart, us"),
+        (Metric::Rate, "objects created per second; the CPU time includes the restart"),
         (Metric::ClientCpu, "CPU time of the API server for each, us"),
         (Metric::Ready, "time until a restarted API server is ready, s"),
     ] {
@@ -140,9 +145,9 @@ pub(crate) fn large(options: &Options, report: &mut Report) -> Outcome {
         results.report(report, tables, (way, Metric::Rate), what);
         for (metric, what) in [
             (Metric::P99, "their 99th percentile, ms"),
-            (Metric::Cpu, "CPU time of the members for each, us"),
             (Metric::Memory, "memory during those writes, MiB"),
             (Metric::Anonymous, "the same without mapped files, MiB"),
+            (Metric::Disk, "disk space of a member after them, MiB"),
         ] {
             results.report(report, &["large"], (way, metric), what);
         }

@@ -33,10 +33,22 @@ impl Pair {
     pub(crate) fn ratio(self) -> f64 {
         if self.more_is_better { self.ours / self.theirs } else { self.theirs / self.ours }
     }
+
+    /// Both figures and their ratio, each with the CPU time of one operation beside it if there is one.
+    pub(crate) fn cells(self, cpu: Option<Self>, show: fn(f64) -> String) -> String {
+        let texts = |it: Self| [it.ours, it.theirs, it.ratio()].map(show);
+        let Some([our_cpu, their_cpu, cpu_ratio]) = cpu.map(texts) else {
+            return texts(self).join(" | ");
+        };
+        let [ours, theirs, ratio] = texts(self);
+        format!("{ours} ({our_cpu} us CPU) | {theirs} ({their_cpu} us CPU) | {ratio} ({cpu_ratio})")
+    }
 }
 
 #[derive(Default)]
 pub(crate) struct Report {
+    /// The heading of etcd's columns, which has the version that was measured.
+    pub(crate) etcd: String,
     tables: Vec<Table>,
 }
 
@@ -52,28 +64,38 @@ impl Report {
 
     /// Appends a row to a table that compares Holdfast with `other`.
     pub(crate) fn compare(&mut self, name: &'static str, other: &str, what: &str, pair: Pair) {
-        let [ours, theirs, ratio] = [pair.ours, pair.theirs, pair.ratio()].map(rounded);
         let header = format!("measurement | Holdfast | {other} | ratio");
-        self.add(name, &header, format!("{what} | {ours} | {theirs} | {ratio}"));
+        self.add(name, &header, format!("{what} | {}", pair.cells(None, rounded)));
+    }
+
+    /// Appends a row to the comparison with the baseline. `table` is where the measurement belongs.
+    pub(crate) fn baseline(&mut self, table: &str, what: &str, pair: Pair, cpu: Option<Pair>) {
+        let row = format!("{table}: {what} | {}", pair.cells(cpu, |it| format!("{it:.2}")));
+        self.add("baseline", "measurement | Holdfast | baseline | ratio", row);
     }
 
     pub(crate) fn print(&self) {
         self.tables.iter().for_each(|table| println!("{}:\n\n{}", table.name, table.text()));
     }
 
-    /// Replaces the tables of a page.
-    pub(crate) fn write(&self, page: &Path) -> Result<(), CompareError> {
+    /// Replaces the tables of a page. One that was not measured stays, or is an error if `all` were expected.
+    pub(crate) fn write(&self, page: &Path, all: bool) -> Result<(), CompareError> {
         let text = fs::read_to_string(page).map_err(|e| CompareError::disk("read", page, &e))?;
-        let text = self.fill(&text).map_err(|why| CompareError::peer("harness", "write", why))?;
+        let text =
+            self.fill(&text, all).map_err(|why| CompareError::peer("harness", "write", why))?;
         fs::write(page, text).map_err(|e| CompareError::disk("write", page, &e))
     }
 
-    fn fill(&self, page: &str) -> Result<String, String> {
+    fn fill(&self, page: &str, all: bool) -> Result<String, String> {
         let mut parts = page.split(START);
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let name = part.split(' ').next().unwrap_or_default();
             let table = self.tables.iter().find(|table| table.name == name);
+            if table.is_none() && !all {
+                text += &format!("{START}{part}");
+                continue;
+            }
             let table = table.ok_or(format!("the table {name} was not measured"))?;
             let (_, rest) = part.split_once(END).ok_or(format!("the table {name} has no end"))?;
             text += &format!("{START}{name} -->\n\n{}\n{END}{rest}", table.text());
@@ -123,12 +145,11 @@ mod tests {
         report.compare("a", "etcd", "time", Pair { ours: 8.0, theirs: 2.0, more_is_better: false });
         let page = "before\n<!-- table: a -->\n\n| measurement | Holdfast | etcd | ratio |\n|---|---|---|---|\n\
                     | rate | 6.0 | 2.0 | 3.0 |\n| time | 8.0 | 2.0 | 0.25 |\n\n<!-- end -->\nafter\n";
-        assert_eq!(
-            report.fill("before\n<!-- table: a -->\nold\n<!-- end -->\nafter\n").unwrap(),
-            page
-        );
-        assert_eq!(report.fill(page).unwrap(), page);
-        assert!(report.fill("<!-- table: b -->\n<!-- end -->").is_err());
-        assert!(report.fill("<!-- table: a -->\n").is_err());
+        let old = "before\n<!-- table: a -->\nold\n<!-- end -->\nafter\n";
+        assert_eq!(report.fill(old, true).unwrap(), page);
+        assert_eq!(report.fill(page, true).unwrap(), page);
+        assert!(report.fill("<!-- table: b -->\n<!-- end -->", true).is_err());
+        assert_eq!(Report::default().fill(page, false).unwrap(), page);
+        assert!(report.fill("<!-- table: a -->\n", true).is_err());
     }
 }

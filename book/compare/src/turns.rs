@@ -6,7 +6,7 @@ use crate::Options;
 use crate::cluster::load::{Sample, Way};
 use crate::cluster::{Cluster, MEMBERS, Side};
 use crate::error::CompareError;
-use crate::report::{Pair, Report, median};
+use crate::report::{Pair, Report, median, rounded};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -22,6 +22,8 @@ pub(crate) enum Metric {
     Memory,
     /// The same without mapped files.
     Anonymous,
+    /// The most disk space that a member had allocated after a turn, in MiB.
+    Disk,
     /// The longest time without a response, in milliseconds.
     Gap,
     /// Seconds until the Kubernetes API server is ready.
@@ -31,7 +33,7 @@ pub(crate) enum Metric {
 }
 
 impl Metric {
-    fn of(self, rounds: &[Sample]) -> f64 {
+    pub(crate) fn of(self, rounds: &[Sample]) -> f64 {
         let each = |of: fn(&Sample) -> f64| rounds.iter().map(of);
         match self {
             Self::Rate => each(|it| it.figures.ops_per_s).sum::<f64>() / rounds.len() as f64,
@@ -42,6 +44,7 @@ impl Metric {
             }
             Self::Memory => each(|it| it.peak.resident_mib).fold(0.0, f64::max),
             Self::Anonymous => each(|it| it.peak.anonymous_mib).fold(0.0, f64::max),
+            Self::Disk => each(|it| it.disk_mib).fold(0.0, f64::max),
             Self::Gap => median(each(|it| it.figures.longest_gap_ms)),
             Self::Ready => median(each(|it| it.figures.ready_s.unwrap_or(f64::NAN))),
             Self::ClientCpu => median(each(|it| it.figures.client_cpu_us.unwrap_or(f64::NAN))),
@@ -86,12 +89,12 @@ impl Results {
             Metric::Rate => format!("{what}{}", self.failures(other, way)),
             _ => what.to_owned(),
         };
-        tables.iter().for_each(|table| report.compare(table, "etcd", &label(Side::Etcd), pair));
+        let cpu = |other| self.pair(other, way, Metric::Cpu).filter(|_| metric == Metric::Rate);
+        let header = format!("measurement | Holdfast | {} | ratio", report.etcd);
+        let row = format!("{} | {}", label(Side::Etcd), pair.cells(cpu(Side::Etcd), rounded));
+        tables.iter().for_each(|table| report.add(table, &header, row.clone()));
         if let Some(pair) = self.pair(Side::Baseline, way, metric) {
-            let what = label(Side::Baseline);
-            let row =
-                format!("{what} | {:.1} | {:.1} | {:.2}", pair.ours, pair.theirs, pair.ratio());
-            report.add("baseline", "measurement | Holdfast | baseline | ratio", row);
+            report.baseline(tables[0], &label(Side::Baseline), pair, cpu(Side::Baseline));
         }
     }
 }
@@ -172,7 +175,7 @@ impl Turns {
     }
 }
 
-fn log(side: Side, way: Way, Sample { figures, cpu, peak }: &Sample) {
+fn log(side: Side, way: Way, Sample { figures, cpu, peak, .. }: &Sample) {
     let cpu = cpu.div_duration_f64(Duration::from_micros(figures.ops.max(1)));
     eprintln!(
         "  {} {way:?}: {:.0} per second, p99 {:.1} ms, gap {:.0} ms, {cpu:.1} us, {:.0} MiB ({:.0} anonymous)",

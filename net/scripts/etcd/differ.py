@@ -281,6 +281,8 @@ class Run:
             for side in self.sides:
                 end = side.plain(side.received[watch][1])
                 same(f"watch {watch} at {side.name}", (True, self.floor), (end.get("canceled"), end.get("compact_revision")))
+            # etcd 3.5 counts a compacted watch as lagging, and withholds the stream's progress until the client cancels it.
+            self.sides[0].requests.put(pb.Watch(cancel_request=pb.Cancel(watch_id=watch)))
             self.seen["Watch compacted"] += 1
         else:
             self.watches[watch] = (request, start)

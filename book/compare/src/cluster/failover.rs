@@ -65,6 +65,6 @@ impl Cluster {
             let why = "the gap may have outlasted the load";
             return Err(CompareError::peer(self.side.name(), "fail over", why));
         }
-        Ok(Sample { figures, cpu: Duration::ZERO, peak: Footprint::default() })
+        Ok(Sample { figures, cpu: Duration::ZERO, peak: Footprint::default(), disk_mib: 0.0 })
     }
 }

@@ -71,6 +71,8 @@ pub(crate) struct Sample {
     pub(crate) cpu: Duration,
     /// The peak of any member during the load.
     pub(crate) peak: Footprint,
+    /// The disk space of the largest member after the load.
+    pub(crate) disk_mib: f64,
 }
 
 /// A running load generator.
@@ -164,7 +166,16 @@ impl Cluster {
             }
             eprintln!("warning: {error}");
         }
-        Ok(Sample { figures, cpu: usage::cpu(&pids)?.saturating_sub(before), peak })
+        let cpu = usage::cpu(&pids)?.saturating_sub(before);
+        // `du` fails if a member removes a file meanwhile.
+        Ok(Sample { figures, cpu, peak, disk_mib: self.retry(Self::disk_mib)? })
+    }
+
+    fn disk_mib(&self) -> Result<f64, CompareError> {
+        let dirs = (0..self.size()).map(|n| self.dir.join(format!("m{n}")));
+        let text = process::output(Command::new("du").args(["-sm", "--"]).args(dirs), "run du")?;
+        let sizes = text.lines().filter_map(|line| line.split('\t').next()?.parse().ok());
+        sizes.reduce(f64::max).ok_or_else(|| CompareError::peer("harness", "parse du", &text))
     }
 
     pub(crate) fn start_load(

@@ -68,13 +68,7 @@ impl Cluster {
         scratch: &Path,
         initial: u16,
     ) -> Result<Self, CompareError> {
-        // Invariant: the load never reaches a server that the harness did not start.
-        for port in first_port..first_port + PORTS {
-            TcpListener::bind(address(port)).map_err(|e| {
-                let why = format!("port {port}: {e}; choose another --port");
-                CompareError::peer("harness", "listen", why)
-            })?;
-        }
+        require_free(first_port..first_port + PORTS)?;
         let (dir, program) = (scratch.join(first_port.to_string()), program.to_owned());
         fs::create_dir(&dir).map_err(|e| CompareError::disk("create", &dir, &e))?;
         let (has_history, members) = (side == Side::Etcd, Vec::new());
@@ -192,6 +186,17 @@ impl Cluster {
         command.stdin(Stdio::null()).stdout(Stdio::null());
         Process::spawn(&mut command, self.dir.join(format!("{name}.log")))
     }
+}
+
+/// Invariant: the load never reaches a server that the harness did not start.
+pub(crate) fn require_free(ports: std::ops::Range<u16>) -> Result<(), CompareError> {
+    for port in ports {
+        TcpListener::bind(address(port)).map_err(|e| {
+            let why = format!("port {port}: {e}; choose another --port");
+            CompareError::peer("harness", "listen", why)
+        })?;
+    }
+    Ok(())
 }
 
 fn address(port: u16) -> SocketAddr {
