@@ -64,7 +64,14 @@ pub mod campaign;
 pub mod check;
 pub mod choices;
 #[cfg(feature = "metastore")]
+#[doc(hidden)]
+#[path = "cli/shared.rs"]
+pub mod cli;
+#[cfg(feature = "metastore")]
 pub mod damage;
+#[cfg(feature = "metastore")]
+#[doc(hidden)]
+pub mod experiment;
 #[cfg(feature = "metastore")]
 pub mod explore;
 pub mod faults;
@@ -109,3 +116,7 @@ pub mod trace;
     expect(dead_code, private_interfaces, reason = "for scripts")
 )]
 pub mod world;
+
+#[cfg(feature = "metastore")]
+#[doc(inline)]
+pub use cli::scenario_main;

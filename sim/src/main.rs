@@ -36,6 +36,9 @@ enum Verb {
     Shrink(cli::shrink::Shrink),
     /// Serve a page on loopback in which you drive a simulated cluster, with guided tours.
     Play(cli::play::Play),
+    /// Measure latency, throughput and failover in simulated time, as a file describes; exit 1 if a
+    /// property is violated.
+    Experiment(cli::experiment::Experiment),
     /// Explore every state of a small, bounded cluster; exit 1 if a property is violated.
     Explore(cli::explore::Explore),
     /// Test log recovery after a power failure at every point of short workloads; exit 1 if
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         Verb::Replay(command) => command.execute(),
         Verb::Shrink(command) => command.execute(),
         Verb::Play(command) => command.execute(),
+        Verb::Experiment(command) => command.execute(),
         Verb::Explore(command) => command.execute(),
         Verb::CrashExplore(command) => command.execute(),
         Verb::Damage(command) => command.execute(),

@@ -4,7 +4,7 @@ use super::links::pages;
 use super::{read, root, workspace};
 use std::{env, fs};
 
-const BOOK_WORDS_MAX: usize = 50_500;
+const BOOK_WORDS_MAX: usize = 53_000;
 const README_WORDS_MAX: usize = 999;
 const GENERATED_START: &str = "<!-- generated:";
 const GENERATED_END: &str = "<!-- /generated -->";

@@ -292,7 +292,7 @@ fn wrapped(text: &str, room: usize) -> Vec<String> {
     lines
 }
 
-pub(super) fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     text.replace('"', "&quot;").replace(|c: char| c.is_control(), " ")
 }

@@ -25,6 +25,7 @@ impl<S: Subject> WorldOf<S> {
         let lives = [self.nodes[a].life, self.nodes[b].life];
         self.choices.enter(Stream::Dial, Actor::Link(a, b), "");
         let at = self.now + self.choices.between("after", within / 4, within);
+        let at = at + self.conditions.as_ref().map_or(0, |it| it.connect(a, b));
         self.choices.leave();
         self.queue.push(at, Event::Connect { nodes: [a, b], lives });
     }

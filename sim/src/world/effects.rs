@@ -218,7 +218,9 @@ impl<S: Subject> WorldOf<S> {
         }
         let (lane, kind) = (job.lane(), job.kind());
         self.note_job(node, lane, kind, true);
-        let at = self.now + self.latency(node, lane, kind);
+        let stated =
+            self.conditions.as_mut().map(|it| it.latency((node, self.nodes[node].life), &job));
+        let at = self.now + stated.unwrap_or_else(|| self.latency(node, lane, kind));
         let n = &mut self.nodes[node];
         let (life, name) = (n.life, n.name.clone());
         let Some(process) = n.process_mut() else { return Ok(()) };

@@ -8,6 +8,7 @@ pub(crate) mod clients;
 pub mod clocks;
 mod cluster_checks;
 mod colocation;
+mod conditions;
 mod connect;
 mod copies;
 pub(crate) mod corruption;
@@ -208,6 +209,7 @@ pub struct WorldOf<S: Subject> {
     /// configuration.
     changes: BTreeMap<Ticket, (LogId, Membership)>,
     network: Network,
+    conditions: Option<conditions::Conditions>,
     latest_messages: message_replay::LatestMessages,
     pub(crate) clients: Clients<S::Operation>,
     suite: Suite,
@@ -301,6 +303,7 @@ impl<S: Subject> WorldOf<S> {
             min_log_bytes,
             changes: BTreeMap::new(),
             network,
+            conditions: None,
             latest_messages: message_replay::LatestMessages::default(),
             clients,
             suite: Suite::default(),

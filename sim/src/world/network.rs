@@ -139,6 +139,9 @@ impl<S: Subject> WorldOf<S> {
             self.note_sent(from, target, &message, Fate::Unconnected);
             return Ok(());
         }
+        if let Some(conditions) = &mut self.conditions {
+            conditions.sent = (conditions.sent.0 + 1, conditions.sent.1 + bytes.len() as u64);
+        }
         if self.network.is_cut(from, target) {
             self.faults.count(Fault::Cut);
             self.note_sent(from, target, &message, Fate::Cut);

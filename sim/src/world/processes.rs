@@ -361,7 +361,13 @@ impl<S: Subject> WorldOf<S> {
             if let State::Forming(waiting) = &mut self.nodes[peer].state {
                 waiting.1.gone(&self.names[node]);
             }
-            if was && !power && self.choices.chance("reset", 500) {
+            if let Some(conditions) = &self.conditions {
+                let (at, life) =
+                    (self.now + conditions.detect_exit(node, peer), self.nodes[peer].life);
+                if was && !power && !self.network.is_cut(node, peer) {
+                    self.queue.push(at, Event::Reset { node: peer, life, peer: member });
+                }
+            } else if was && !power && self.choices.chance("reset", 500) {
                 // A busy survivor notices later than the others.
                 let busy = self.choices.chance("reset-late", 300);
                 let late = if busy { self.choices.wait("reset-after", 20_000) } else { 0 };

@@ -33,7 +33,7 @@ use std::ops::Deref;
 pub(super) struct Calls {
     /// The session and sequence number of each pending call.
     open: BTreeMap<Ticket, Option<SessionRef>>,
-    outcomes: BTreeMap<Ticket, Outcome>,
+    pub(super) outcomes: BTreeMap<Ticket, Outcome>,
 }
 
 /// A subset of a disk's files.

@@ -7,6 +7,7 @@ pub(super) mod commands;
 mod conformance;
 pub(super) mod frames;
 mod manual_faults;
+mod measuring;
 mod mounts;
 mod record;
 mod tampering;
@@ -45,6 +46,8 @@ pub struct Metadata {
     has_tiny_stores: bool,
     /// True if stores reserve space for their growth, as on a real node.
     has_store_reserves: bool,
+    /// Replaces the small limits of the simulator in an experiment.
+    config: Option<ReplicaConfig>,
     frames: Option<frames::Frames>,
     pub(super) scripted: script::Calls,
     pub(super) brokers: Option<broker::Brokers>,
@@ -103,6 +106,8 @@ impl Subject for Metadata {
         seed: u64,
         now: Micros,
     ) -> Result<Started<Self::Machine>, Self::Error> {
+        let (member, mut config) = (config.core.member, self.config.clone().unwrap_or(config));
+        config.core.member = member;
         let Member { lock, identity, log, store, replica, .. } =
             directory.start(|_| config, seed, now)?;
         Ok(Started { lock, identity, log, machine: store, replica })

@@ -1,0 +1,201 @@
+//! Injects the timed faults of a trial, and measures the recovery from them.
+
+use super::clients::Clients;
+use super::results::{Metric, Samples};
+use super::settings::{Fault, FaultKind, Settings, TimeRange};
+use crate::check::Verdict;
+use crate::queue::Queue;
+use crate::world::World;
+use crate::world::script::Script;
+use holdfast_consensus::job::Lane;
+use holdfast_consensus::{Index, Micros, Term};
+use std::collections::BTreeMap;
+
+/// Heartbeats and votes are smaller than this, and a message with a command is larger.
+const HEARTBEAT_BYTES: usize = 130;
+
+enum Action<'a> {
+    Begin(&'a Fault),
+    End(FaultKind, Vec<usize>),
+    /// The fault that hit the leader at this time has been over for long enough to show whether it is deposed.
+    Outlasted(Option<Micros>),
+}
+
+pub(super) struct Faults<'a> {
+    settings: &'a Settings,
+    queue: Queue<Action<'a>>,
+    /// The number of active faults of each kind on each member.
+    active: BTreeMap<(FaultKind, usize), u32>,
+    /// The latest member to be elected, and its term.
+    leader: (usize, Term),
+    /// When a fault hit that member.
+    failed_at: Option<Micros>,
+    /// For each restarted member that is stale: since when, and the entry that it had applied before.
+    stale: BTreeMap<usize, (Micros, Index)>,
+}
+
+fn draw(world: &mut Script, TimeRange(low, high): TimeRange) -> Micros {
+    world.now() + world.draw(low, high)
+}
+
+impl<'a> Faults<'a> {
+    pub(super) fn new(settings: &'a Settings, leader: usize, world: &mut Script) -> Self {
+        let mut queue = Queue::default();
+        for fault in settings.faults.values().filter(|it| it.kind != FaultKind::None) {
+            queue.push(draw(world, fault.at_ms), Action::Begin(fault));
+        }
+        let (active, stale) = Default::default();
+        Self { settings, queue, active, leader: (leader, Term(0)), failed_at: None, stale }
+    }
+
+    pub(super) fn next_due(&self) -> Option<Micros> {
+        self.queue.next_at()
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.failed_at.is_some() || !self.stale.is_empty()
+    }
+
+    fn successor(&self, world: &World) -> Option<(usize, Term)> {
+        let leader = world.leader()?;
+        Some((leader, world.term(leader)?)).filter(|it| it.1 > self.leader.1)
+    }
+
+    fn caught_up(&self, world: &World) -> Option<(usize, Micros)> {
+        let found = self
+            .stale
+            .iter()
+            .find(|(node, (_, goal))| world.nodes[**node].marks.applied() >= *goal);
+        found.map(|(node, (since, _))| (*node, *since))
+    }
+
+    /// True if [`Self::advance`] has something to record.
+    pub(super) fn has_news(&self, world: &World) -> bool {
+        self.successor(world).is_some() || self.caught_up(world).is_some()
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        world: &mut Script,
+        clients: &mut Clients,
+        samples: &mut Samples,
+    ) -> Verdict {
+        let now = world.now();
+        if let Some(successor) = self.successor(world) {
+            self.leader = successor;
+            self.failed_at.take().inspect(|at| samples.time(Metric::Failover, Some(now - at)));
+        }
+        while let Some((node, since)) = self.caught_up(world) {
+            self.stale.remove(&node);
+            samples.time(Metric::Stale, Some(now - since));
+        }
+        while self.next_due().is_some_and(|at| at <= now)
+            && let Some((_, action)) = self.queue.pop()
+        {
+            match action {
+                Action::Begin(fault) => self.begin(fault, world, clients),
+                Action::End(kind, targets) => self.end(kind, &targets, world, samples)?,
+                Action::Outlasted(at) if at == self.failed_at && world.is_serving() => {
+                    self.failed_at = None
+                }
+                Action::Outlasted(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, fault: &Fault, world: &mut Script, clients: &mut Clients) {
+        let targets =
+            self.settings.select(&fault.target, self.leader.0).expect("the settings are valid");
+        let (members, now) = (world.names().len(), world.now());
+        for &node in &targets {
+            *self.active.entry((fault.kind, node)).or_default() += 1;
+            match fault.kind {
+                FaultKind::Kill => {
+                    world.crash(node, false);
+                    clients.disconnect(node, now);
+                }
+                FaultKind::PowerLoss => world.crash(node, true),
+                FaultKind::Pause if world.is_running(node) => world.pause(node),
+                FaultKind::StallDisk => world.stall_lane(node, Lane::Log),
+                FaultKind::DropEntries => {
+                    (0..members).for_each(|from| world.narrow(from, node, HEARTBEAT_BYTES))
+                }
+                FaultKind::Partition => {
+                    crossing(node, &targets, members).for_each(|(from, to)| world.cut(from, to))
+                }
+                FaultKind::None | FaultKind::Pause => {}
+            }
+        }
+        let has_leader = targets.contains(&self.leader.0);
+        let hits_leader = match fault.kind {
+            FaultKind::Partition => {
+                2 * if has_leader { targets.len() } else { members - targets.len() } <= members
+            }
+            FaultKind::DropEntries => false,
+            _ => has_leader,
+        };
+        if hits_leader {
+            self.failed_at.get_or_insert(now);
+        }
+        if let Some(lasts) = fault.for_ms {
+            let end = draw(world, lasts);
+            self.queue.push(end, Action::End(fault.kind, targets));
+            if hits_leader && world.is_running(self.leader.0) {
+                self.queue.push(
+                    end + self.settings.timers.election_ms.1,
+                    Action::Outlasted(self.failed_at),
+                );
+            }
+        }
+    }
+
+    fn end(
+        &mut self,
+        kind: FaultKind,
+        targets: &[usize],
+        world: &mut Script,
+        samples: &mut Samples,
+    ) -> Verdict {
+        let members = world.names().len();
+        for &node in targets {
+            self.active.entry((kind, node)).and_modify(|count| *count -= 1);
+            let has = |kind| self.active.get(&(kind, node)).is_some_and(|count| *count > 0);
+            match kind {
+                FaultKind::Partition => {
+                    crossing(node, targets, members).for_each(|(from, to)| world.mend(from, to))
+                }
+                _ if has(kind) => {}
+                FaultKind::Pause => world.resume(node),
+                FaultKind::StallDisk => world.free_lane(node, Lane::Log),
+                FaultKind::DropEntries => (0..members).for_each(|from| world.widen(from, node)),
+                _ if has(FaultKind::Kill) || has(FaultKind::PowerLoss) => {}
+                _ => {
+                    let goal = world.nodes[node].applied_ever;
+                    world.start(node)?;
+                    samples.count(
+                        Metric::Replayed,
+                        goal.0.saturating_sub(world.nodes[node].marks.applied().0),
+                    );
+                    self.stale.entry(node).or_insert((world.now(), goal));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the recoveries that did not finish.
+    pub(super) fn finish(&self, world: &World, samples: &mut Samples) {
+        if self.failed_at.is_some() && world.leader().is_none_or(|it| world.is_paused(it)) {
+            samples.time(Metric::Failover, None);
+        }
+        self.stale.keys().for_each(|_| samples.time(Metric::Stale, None));
+    }
+}
+
+/// The links between a member of `side` and those outside it, in both directions.
+fn crossing(node: usize, side: &[usize], members: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..members)
+        .filter(|it| !side.contains(it))
+        .flat_map(move |other| [(node, other), (other, node)])
+}

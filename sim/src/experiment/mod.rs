@@ -1,0 +1,16 @@
+//! Experiments measure the production code in simulated time. This module is internal: use `holdfast-sim experiment`.
+//!
+//! A file expands into *cases*, one for each combination of swept values. Each case runs several *trials*, which differ
+//! only in their seed.
+
+mod clients;
+mod faults;
+mod file;
+mod plot;
+mod results;
+pub(crate) mod settings;
+mod trial;
+
+pub use file::{Case, Experiment};
+pub use results::Results;
+pub use trial::Trial;
