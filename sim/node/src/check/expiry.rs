@@ -25,7 +25,10 @@ pub(super) struct LogTime {
     now: Stamp,
     /// When the cluster may last have been able to commit.
     able_at: Micros,
+    /// At the previous sample: whether a quorum was connected, the last commit, and whether the leader had no write in flight.
     has_contact: bool,
+    committed: LogId,
+    is_durable: bool,
     uncommitted: VecDeque<Stamp>,
     /// The last entry that was checked, and the bounds that earlier entries put on log time at that moment.
     checked: Option<(Stamp, Micros, Micros)>,
@@ -77,9 +80,13 @@ impl LogTime {
         let has_contact = (0..world.machines.len())
             .any(|to| group.has_quorum(&members, |it| truth.paths[it][to].heard_at == now));
         let has_returned = !std::mem::replace(&mut self.has_contact, has_contact) && has_contact;
+        // Extending a stall does not delay the write that is in flight.
+        let has_committed =
+            std::mem::replace(&mut self.committed, group.committed) < group.committed;
         // A sole voter counts the time for which it is suspended.
         if members.voters.len() < 2
             || has_returned
+            || has_committed
             || group.reconfigured_at >= previous
             || (0..world.machines.len()).any(can_lead)
         {
@@ -96,7 +103,11 @@ impl LogTime {
             self.now.least += now - previous - drift;
         }
         let is_new = std::mem::replace(&mut self.now.id, status.last) < status.last;
+        // Without peers, an entry that queues behind a write is published only after that write.
+        let is_prompt = std::mem::replace(&mut self.is_durable, status.durable == status.last)
+            || !status.peers.is_empty();
         if is_new
+            && is_prompt
             && status.last.term == status.hard.term
             && truth.hosts[leader].absent_at + truth.slack < now
         {

@@ -59,8 +59,8 @@ pub(crate) fn is_ready(machine: &Machine) -> Result<(), String> {
 pub(crate) async fn run(world: &Rc<World>) {
     world.brokers.set(Activity::Copying);
     settle(world).await;
-    // The longest TTL is three seconds, and a restart may have lost five seconds of log time.
-    eventually(world, ("expiry", 6 * SECOND), async || has_expired(world)).await;
+    // A TTL has at most three seconds left, and a restart may have lost five seconds of log time.
+    eventually(world, ("expiry", 8 * SECOND), async || has_expired(world)).await;
     for machine in members(world) {
         eventually(world, ("progress", WITHIN), async || serves(world, machine).await).await;
     }
