@@ -95,6 +95,36 @@ fn an_outage_without_an_end_is_infinite_and_a_short_pause_is_none() {
 }
 
 #[test]
+fn one_waiting_client_is_no_outage_and_a_lost_leader_is_reported() {
+    let cut = report(
+        "trials = 1\nfaults.x = { kind = 'partition', target = 'follower', at_ms = 300 }",
+        &[],
+    );
+    assert!(medians(&cut, "unavailable_ms")[0] <= 11.0 && !cut.contains("warning"), "{cut}");
+    let distant = report("trials = 1\nregions = { a = { b = 400, c = 400 }, b = { c = 20 } }", &[]);
+    assert!(distant.contains("warning: case 1 had elections"), "{distant}");
+}
+
+#[test]
+fn faults_combine() {
+    let text = r#"
+        trials = 1
+        limit_ms = 500
+        workload = { at = "leader", value_bytes = 0 }
+        faults.a = { kind = "pause", target = "leader", at_ms = 0, for_ms = 20 }
+        faults.b = { kind = "kill", target = "leader", at_ms = 250 }
+        case = [
+            {},
+            { faults.b = { kind = "drop-entries", target = "n2 n3" } },
+            { faults.b.target = "follower", faults.c = { kind = "kill", target = "follower", at_ms = 260 } },
+        ]"#;
+    let report = report(text, &[]);
+    let unavailable = medians(&report, "unavailable_ms");
+    assert!(medians(&report, "failover_ms")[0] < 50.0 && unavailable[0] < 50.0, "{report}");
+    assert_near(&unavailable[1..], &[f64::INFINITY; 2]);
+}
+
+#[test]
 fn output_depends_only_on_the_settings_and_a_trial_replays() {
     let text =
         "trials = 3\nduration_ms = 200\nname = '<a>, \"b\"'\nnetwork.loss_percent = [0, 10]\n";

@@ -78,7 +78,12 @@ pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
     let source = Source::Tape(tape.clone());
     let problems = match is_session(&tape) {
         true => Plan::problems(&tape),
-        false => audit::problems(&tape, || run_watched(&source).violation.is_none()),
+        // Losses are counted after the last action.
+        false => audit::problems(&tape, || {
+            run_watched(&source)
+                .violation
+                .is_none_or(|it| it.property == crate::trace::cause::DATA_LOSS)
+        }),
     };
     let is_strict = !origin.lenient && !audit::is_recorded(&tape);
     if let Some(error) = problems.iter().find(|problem| is_strict && problem.is_certain) {

@@ -39,6 +39,7 @@ struct Client {
     begun: Micros,
     key: Bytes,
     is_read: bool,
+    is_measured: bool,
 }
 
 pub(super) struct Clients<'a> {
@@ -47,8 +48,9 @@ pub(super) struct Clients<'a> {
     all: Vec<Client>,
     due: BTreeSet<(Micros, usize)>,
     calls: BTreeMap<Ticket, usize>,
-    /// When the clients stopped beginning requests.
+    /// When the measurement ended. Later requests only keep up the load until the earlier ones are complete.
     pub(super) ended: Option<Micros>,
+    /// The measured requests that are not complete.
     pub(super) in_flight: usize,
     /// The latest success, or the start of a request while none was in flight.
     waiting_since: Micros,
@@ -61,7 +63,7 @@ pub(super) struct Clients<'a> {
 impl<'a> Clients<'a> {
     pub(super) fn new(settings: &'a Settings, leader: usize, world: &mut Script) -> Self {
         let workload = &settings.workload;
-        let homes = settings.select(&workload.at, leader).expect("the settings are valid");
+        let homes = settings.select(&workload.at, leader, None).expect("the settings are valid");
         let spread = workload.interval_ms.0.min(settings.duration_ms.0);
         let all = Vec::from_iter(homes.repeat(workload.clients).into_iter().map(|home| Client {
             home,
@@ -137,16 +139,17 @@ impl<'a> Clients<'a> {
 
     fn begin(&mut self, id: usize, world: &mut Script) {
         let (client, now) = (&mut self.all[id], world.now());
-        if self.ended.is_some() || client.requests == self.workload.requests {
+        if client.requests == self.workload.requests {
             return;
         }
         (client.begun, client.requests) = (now, client.requests + 1);
         client.key = format!("k{}", world.draw(0, self.workload.keys)).into();
-        client.is_read = world.draw(0, 100) < self.workload.read_percent;
+        client.is_read = world.draw(0, 100) < self.workload.read_percent.unwrap_or(0);
         if self.in_flight == 0 {
             self.waiting_since = now;
         }
-        self.in_flight += 1;
+        client.is_measured = self.ended.is_none();
+        self.in_flight += usize::from(client.is_measured);
         self.schedule(id, now + self.distance(id), Step::Arrive);
     }
 
@@ -188,27 +191,39 @@ impl<'a> Clients<'a> {
         if has_succeeded {
             return self.schedule(id, arrival, Step::Complete);
         }
-        self.failures += 1;
+        self.failures += u64::from(self.all[id].is_measured);
         self.all[id].member = (self.all[id].member + 1) % self.delays.len();
         self.schedule(id, arrival + BACKOFF + self.distance(id), Step::Arrive);
     }
 
     fn complete(&mut self, id: usize, now: Micros, samples: &mut Samples) {
         let begun = self.all[id].begun;
-        self.record(&self.all[id], Some(now - begun), samples);
+        if std::mem::take(&mut self.all[id].is_measured) {
+            self.record(&self.all[id], Some(now - begun), samples);
+            self.in_flight -= 1;
+        }
         self.longest_wait = self.longest_wait.max(now - self.waiting_since);
-        (self.waiting_since, self.in_flight) = (now, self.in_flight - 1);
+        self.waiting_since = now;
         self.completed += u64::from(self.ended.is_none());
         self.schedule(id, now.max(begun + self.workload.interval_ms.0), Step::Begin);
     }
 
     fn record(&self, client: &Client, latency: Option<Micros>, samples: &mut Samples) {
         samples.time(Metric::Latency, latency);
-        if (1..100).contains(&self.workload.read_percent) {
+        if (1..100).contains(&self.workload.read_percent.unwrap_or(0)) {
             samples.time(
                 if client.is_read { Metric::ReadLatency } else { Metric::WriteLatency },
                 latency,
             );
+        }
+    }
+
+    /// A paused process finds the requests that have arrived meanwhile.
+    pub(super) fn resume(&mut self, member: usize, now: Micros) {
+        for id in 0..self.all.len() {
+            if self.all[id].member == member && matches!(self.all[id].step, Step::TimeOut(None)) {
+                self.schedule(id, now, Step::Arrive);
+            }
         }
     }
 
@@ -223,12 +238,13 @@ impl<'a> Clients<'a> {
 
     /// Records the totals of a workload that ran for this long.
     pub(super) fn finish(&self, duration: Micros, samples: &mut Samples) {
-        for client in self.all.iter().filter(|it| !matches!(it.step, Step::Begin)) {
+        for client in self.all.iter().filter(|it| it.is_measured) {
             self.record(client, None, samples);
         }
         if !self.all.is_empty() {
             samples.0.push((Metric::Throughput, self.completed as f64 * 1e6 / duration as f64));
-            samples.time(Metric::Unavailable, (self.in_flight == 0).then_some(self.longest_wait));
+            let is_serving = self.in_flight == 0 || Some(self.waiting_since) > self.ended;
+            samples.time(Metric::Unavailable, is_serving.then_some(self.longest_wait));
             samples.count(Metric::Retries, self.failures);
         }
     }

@@ -11,9 +11,6 @@ use holdfast_consensus::job::Lane;
 use holdfast_consensus::{Index, Micros, Term};
 use std::collections::BTreeMap;
 
-/// Heartbeats and votes are smaller than this, and a message with a command is larger.
-const HEARTBEAT_BYTES: usize = 130;
-
 enum Action<'a> {
     Begin(&'a Fault),
     End(FaultKind, Vec<usize>),
@@ -30,6 +27,8 @@ pub(super) struct Faults<'a> {
     leader: (usize, Term),
     /// When a fault hit that member.
     failed_at: Option<Micros>,
+    /// When the last of its faults ends.
+    impaired_until: Micros,
     /// For each restarted member that is stale: since when, and the entry that it had applied before.
     stale: BTreeMap<usize, (Micros, Index)>,
 }
@@ -45,7 +44,15 @@ impl<'a> Faults<'a> {
             queue.push(draw(world, fault.at_ms), Action::Begin(fault));
         }
         let (active, stale) = Default::default();
-        Self { settings, queue, active, leader: (leader, Term(0)), failed_at: None, stale }
+        Self {
+            settings,
+            queue,
+            active,
+            leader: (leader, Term(0)),
+            failed_at: None,
+            impaired_until: 0,
+            stale,
+        }
     }
 
     pub(super) fn next_due(&self) -> Option<Micros> {
@@ -82,7 +89,7 @@ impl<'a> Faults<'a> {
     ) -> Verdict {
         let now = world.now();
         if let Some(successor) = self.successor(world) {
-            self.leader = successor;
+            (self.leader, self.impaired_until) = (successor, 0);
             self.failed_at.take().inspect(|at| samples.time(Metric::Failover, Some(now - at)));
         }
         while let Some((node, since)) = self.caught_up(world) {
@@ -94,8 +101,10 @@ impl<'a> Faults<'a> {
         {
             match action {
                 Action::Begin(fault) => self.begin(fault, world, clients),
-                Action::End(kind, targets) => self.end(kind, &targets, world, samples)?,
-                Action::Outlasted(at) if at == self.failed_at && world.is_serving() => {
+                Action::End(kind, targets) => self.end(kind, &targets, world, clients, samples)?,
+                Action::Outlasted(at)
+                    if at == self.failed_at && self.impaired_until < now && world.is_serving() =>
+                {
                     self.failed_at = None
                 }
                 Action::Outlasted(_) => {}
@@ -105,9 +114,17 @@ impl<'a> Faults<'a> {
     }
 
     fn begin(&mut self, fault: &Fault, world: &mut Script, clients: &mut Clients) {
-        let targets =
-            self.settings.select(&fault.target, self.leader.0).expect("the settings are valid");
+        let is_healthy = |node: &usize| {
+            *node != self.leader.0
+                && !self.active.iter().any(|(of, count)| of.1 == *node && *count > 0)
+        };
+        let follower = (0..world.names().len()).find(is_healthy);
+        let targets = self
+            .settings
+            .select(&fault.target, self.leader.0, follower)
+            .expect("the settings are valid");
         let (members, now) = (world.names().len(), world.now());
+        let has_outlasted = self.impaired_until < now && world.leader().is_some();
         for &node in &targets {
             *self.active.entry((fault.kind, node)).or_default() += 1;
             match fault.kind {
@@ -118,9 +135,7 @@ impl<'a> Faults<'a> {
                 FaultKind::PowerLoss => world.crash(node, true),
                 FaultKind::Pause if world.is_running(node) => world.pause(node),
                 FaultKind::StallDisk => world.stall_lane(node, Lane::Log),
-                FaultKind::DropEntries => {
-                    (0..members).for_each(|from| world.narrow(from, node, HEARTBEAT_BYTES))
-                }
+                FaultKind::DropEntries => world.drop_entries(node, true),
                 FaultKind::Partition => {
                     crossing(node, &targets, members).for_each(|(from, to)| world.cut(from, to))
                 }
@@ -135,11 +150,12 @@ impl<'a> Faults<'a> {
             FaultKind::DropEntries => false,
             _ => has_leader,
         };
+        let end = fault.for_ms.map(|lasts| draw(world, lasts));
         if hits_leader {
-            self.failed_at.get_or_insert(now);
+            self.failed_at = self.failed_at.filter(|_| !has_outlasted).or(Some(now));
+            self.impaired_until = self.impaired_until.max(end.unwrap_or(Micros::MAX));
         }
-        if let Some(lasts) = fault.for_ms {
-            let end = draw(world, lasts);
+        if let Some(end) = end {
             self.queue.push(end, Action::End(fault.kind, targets));
             if hits_leader && world.is_running(self.leader.0) {
                 self.queue.push(
@@ -155,6 +171,7 @@ impl<'a> Faults<'a> {
         kind: FaultKind,
         targets: &[usize],
         world: &mut Script,
+        clients: &mut Clients,
         samples: &mut Samples,
     ) -> Verdict {
         let members = world.names().len();
@@ -166,9 +183,12 @@ impl<'a> Faults<'a> {
                     crossing(node, targets, members).for_each(|(from, to)| world.mend(from, to))
                 }
                 _ if has(kind) => {}
-                FaultKind::Pause => world.resume(node),
+                FaultKind::Pause => {
+                    world.resume(node);
+                    clients.resume(node, world.now());
+                }
                 FaultKind::StallDisk => world.free_lane(node, Lane::Log),
-                FaultKind::DropEntries => (0..members).for_each(|from| world.widen(from, node)),
+                FaultKind::DropEntries => world.drop_entries(node, false),
                 _ if has(FaultKind::Kill) || has(FaultKind::PowerLoss) => {}
                 _ => {
                     let goal = world.nodes[node].applied_ever;

@@ -142,6 +142,16 @@ impl<'a> Results<'a> {
             }
             text.push('\n');
         }
+        for (case, elections) in self.distributions(Metric::Elections) {
+            if elections.quantile(1000) > 0.0
+                && !self.samples.contains_key(&(Metric::Failover, case))
+            {
+                text += &format!(
+                    "warning: case {} had elections without a fault of its leader, so another member may have led; raise timers.election_ms\n",
+                    case + 1
+                );
+            }
+        }
         text
     }
 

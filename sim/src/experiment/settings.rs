@@ -104,7 +104,7 @@ table!(Workload {
     clients: usize = 1,
     interval_ms: Time = Time(10_000),
     requests: u64 = u64::MAX,
-    read_percent: u64 = 0,
+    read_percent: Option<u64> = None,
     read_level: ReadLevel = ReadLevel::ReadIndex,
     keys: u64 = 100,
     value_bytes: u64 = 256,
@@ -225,7 +225,12 @@ impl Settings {
     }
 
     /// The members that these words name.
-    pub(super) fn select(&self, words: &str, leader: usize) -> Result<Vec<usize>, String> {
+    pub(super) fn select(
+        &self,
+        words: &str,
+        leader: usize,
+        follower: Option<usize>,
+    ) -> Result<Vec<usize>, String> {
         let (names, placement, mut selected) = (self.names(), self.placement(), Vec::new());
         for word in words
             .trim()
@@ -235,7 +240,7 @@ impl Settings {
             let is_named = |node: &usize| match word {
                 "all" => true,
                 "leader" => *node == leader,
-                "follower" => *node == usize::from(leader == 0),
+                "follower" => *node == follower.unwrap_or(usize::from(leader == 0)),
                 _ => names[*node] == word || placement[*node] == word,
             };
             let count = selected.len();
@@ -287,7 +292,12 @@ impl Settings {
                 "from 0.01 to 1000; omit it for no limit",
             ),
             ("workload.clients", workload.clients <= 1000, "at most 1000"),
-            ("workload.read_percent", workload.read_percent <= 100, "at most 100"),
+            ("workload.read_percent", workload.read_percent <= Some(100), "at most 100"),
+            (
+                "workload.read_level",
+                workload.read_level == ReadLevel::ReadIndex || workload.read_percent.is_some(),
+                "given with workload.read_percent, or else nothing is read",
+            ),
             ("workload.keys", workload.keys > 0, "at least 1"),
             ("workload.value_bytes", workload.value_bytes <= 64 << 10, "at most 65536"),
             ("workload.timeout_ms", workload.timeout_ms.0 >= 1000, "at least 1"),
@@ -303,12 +313,25 @@ impl Settings {
                 format!("lacks the round trip between {a} and {b}; check both names, or add it"),
             ));
         }
+        let is_everyone =
+            |words| self.select(words, 0, None).is_ok_and(|it| it.len() == names.len());
+        if let Some((name, _)) = self
+            .faults
+            .iter()
+            .find(|it| it.1.kind == FaultKind::Partition && is_everyone(&it.1.target))
+        {
+            return Err((
+                format!("faults.{name}.target"),
+                "must be one side of the partition, not all members".to_owned(),
+            ));
+        }
         let targets =
             self.faults.iter().map(|(name, it)| (format!("faults.{name}.target"), &it.target));
         let leader = self.leader.iter().map(|it| ("leader".to_owned(), it));
         let mut selections =
             leader.chain([("workload.at".to_owned(), &workload.at)]).chain(targets);
-        selections
-            .try_for_each(|(key, words)| self.select(words, 0).map(drop).map_err(|why| (key, why)))
+        selections.try_for_each(|(key, words)| {
+            self.select(words, 0, None).map(drop).map_err(|why| (key, why))
+        })
     }
 }

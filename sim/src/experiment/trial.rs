@@ -63,7 +63,7 @@ fn highest_term(world: &World) -> Term {
 
 fn measure(settings: &Settings, world: &mut Script, samples: &mut Samples) -> Verdict {
     let leader = settings
-        .select(settings.leader.as_deref().unwrap_or("all"), 0)
+        .select(settings.leader.as_deref().unwrap_or("all"), 0, None)
         .expect("the settings are valid")[0];
     let election = settings.timers.election_ms.1;
     bootstrap(world, leader, 30_000_000 + 20 * election)?;

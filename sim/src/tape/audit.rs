@@ -66,7 +66,7 @@ pub(crate) fn is_recorded(tape: &Tape) -> bool {
     starts(0, "property ") && starts(1, "showed ") || starts(0, "a session of `holdfast-sim play`")
 }
 
-/// Checks a tape. `run` replays it on this thread, and returns whether every property held.
+/// Checks a tape. `run` replays it on this thread, and returns whether the run reached its end.
 pub(crate) fn problems(tape: &Tape, run: impl FnOnce() -> bool) -> Vec<Problem> {
     DRAWS.set(Some(Draws::default()));
     let is_complete = run();

@@ -16,6 +16,8 @@ pub(super) struct Conditions {
     /// By node and process generation: the last entry whose applying has been paid for. A job may apply fewer entries
     /// than it was given, and the next one then gets the rest again.
     pub(super) charged: BTreeMap<(usize, u64), Index>,
+    /// By receiver: whether messages with entries are lost.
+    pub(super) drops_entries: BTreeMap<usize, bool>,
     /// The messages that members have sent, and their bytes.
     pub(super) sent: (u64, u64),
 }

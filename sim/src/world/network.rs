@@ -141,6 +141,10 @@ impl<S: Subject> WorldOf<S> {
         }
         if let Some(conditions) = &mut self.conditions {
             conditions.sent = (conditions.sent.0 + 1, conditions.sent.1 + bytes.len() as u64);
+            if kind(&message) == "append" && conditions.drops_entries.get(&target) == Some(&true) {
+                self.note_sent(from, target, &message, Fate::Dropped);
+                return Ok(());
+            }
         }
         if self.network.is_cut(from, target) {
             self.faults.count(Fault::Cut);

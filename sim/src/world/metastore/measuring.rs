@@ -68,6 +68,10 @@ impl Script {
         self.world.conditions = Some(Conditions { sync, apply, delays, ..Conditions::default() });
     }
 
+    pub(crate) fn drop_entries(&mut self, to: usize, drops: bool) {
+        self.world.conditions.as_mut().expect("they are imposed").drops_entries.insert(to, drops);
+    }
+
     pub(crate) fn take_outcome(&mut self) -> Option<(Ticket, Outcome)> {
         self.world.subject.scripted.outcomes.pop_first()
     }
