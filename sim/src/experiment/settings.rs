@@ -306,6 +306,12 @@ impl Settings {
         if let Some((key, _, limit)) = rules.iter().find(|rule| !rule.1) {
             return Err(((*key).to_owned(), format!("must be {limit}")));
         }
+        self.validate_names()
+    }
+
+    /// Checks the settings that refer to regions and members.
+    fn validate_names(&self) -> Result<(), Invalid> {
+        let (placement, workload) = (self.placement(), &self.workload);
         let mut pairs = placement.iter().flat_map(|a| placement.iter().map(move |b| (a, b)));
         if let Some((a, b)) = pairs.find(|(a, b)| self.round_trip(a, b).is_none()) {
             return Err((
@@ -314,7 +320,7 @@ impl Settings {
             ));
         }
         let is_everyone =
-            |words| self.select(words, 0, None).is_ok_and(|it| it.len() == names.len());
+            |words| self.select(words, 0, None).is_ok_and(|it| it.len() == placement.len());
         if let Some((name, _)) = self
             .faults
             .iter()

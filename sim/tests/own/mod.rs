@@ -61,5 +61,7 @@ fn shrunk_tape_keeps_its_cause() {
     let shrunk = run("shrink 0 --scenario orphan-sweep --cause disk-full --guard off --runs 1");
     let tape = String::from_utf8_lossy(&shrunk.stdout).replace("holdfast-tape 1\n", "");
     assert_replay(&tape, 1, "");
+    let edited = tape.replace("# property", "#") + "act n1 prodce 0: records=3\n";
+    assert_replay(&edited, 2, "prodce");
     assert!(tape.contains("off disk-full\n") && !tape.contains("power-cut"), "{tape}");
 }
