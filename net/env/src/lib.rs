@@ -9,7 +9,6 @@
 //! This crate is a part of `holdfast-host`, and has no stable interface of its own.
 #![forbid(unsafe_code)]
 
-pub mod batching;
 pub mod clock;
 mod disk;
 mod executor;

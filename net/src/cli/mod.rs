@@ -527,7 +527,6 @@ fn block_on(
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("holdfast-io")
-        .on_thread_start(holdfast_env::batching::enable)
         .enable_all()
         .build()
         .map_err(|e| Failure::environment(format!("cannot start the I/O threads: {e}")))?

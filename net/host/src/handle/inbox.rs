@@ -1,8 +1,7 @@
 //! The inbox of an event loop.
 //!
 //! Votes, appends, their responses and finished jobs never queue behind calls, of which there may be thousands. A
-//! sender wakes the loop only if it sleeps, so a burst costs one wake-up. Calls wake it only after their thread has
-//! served its other connections, so the calls of all protocols reach the loop in batches, and a lone call does not wait.
+//! sender wakes the loop only if it sleeps, so a burst costs one wake-up.
 
 use super::ClientCall;
 use super::membership::PendingAttempt;
@@ -13,7 +12,6 @@ use holdfast_env as env;
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Wake, Waker};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -64,17 +62,6 @@ impl Shared {
     }
 }
 
-impl Wake for Shared {
-    fn wake(self: Arc<Self>) {
-        let mut queues = self.lock();
-        let has_input = !(queues.priority.is_empty() && queues.calls.is_empty());
-        if has_input && std::mem::take(&mut queues.is_sleeping) {
-            drop(queues);
-            self.arrived.notify_one();
-        }
-    }
-}
-
 /// The sending side.
 #[derive(Clone)]
 pub(crate) struct Sender(Arc<Shared>);
@@ -105,16 +92,12 @@ impl Sender {
         self.enqueue(|queues| match is_call(&input) {
             true => queues.calls.push_back(input),
             false => queues.priority.push_back(input),
-        })?;
-        Arc::clone(&self.0).wake();
-        Ok(())
+        })
     }
 
     /// Queues calls in order, with nothing between them. If the loop has ended they are dropped, which answers them.
-    pub(crate) fn send_calls(&self, calls: impl IntoIterator<Item = Input>) -> Result<(), Ended> {
-        self.enqueue(|queues| queues.calls.extend(calls))?;
-        env::batching::wake_after_round(Waker::from(Arc::clone(&self.0)));
-        Ok(())
+    pub(crate) fn send_calls(&self, calls: Vec<Input>) {
+        self.enqueue(|queues| queues.calls.extend(calls)).ok();
     }
 
     /// A rejected input is dropped outside the lock, because its caller may send again.
@@ -125,6 +108,11 @@ impl Sender {
             return Err(Ended);
         }
         put(&mut queues);
+        let was_sleeping = std::mem::take(&mut queues.is_sleeping);
+        drop(queues);
+        if was_sleeping {
+            self.0.arrived.notify_one();
+        }
         Ok(())
     }
 }

@@ -180,7 +180,7 @@ impl Handle {
         let deadline = deadline(called, within);
         let call = ClientCall { call, term, deadline, reply, called, is_batched: false, permit };
         self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
-        self.inbox.send_calls([Input::Call(Box::new(call))]).map_err(|_| Refusal::Stopping)?;
+        self.inbox.send(Input::Call(Box::new(call))).map_err(|_| Refusal::Stopping)?;
         if is_counted.is_some() {
             Wait::BeforeOutcome.pass().await;
         }
@@ -225,7 +225,7 @@ impl Handle {
         });
         let calls: Vec<_> = calls.collect();
         self.metrics.inbox_depth.fetch_add(calls.len() as u64, Ordering::Relaxed);
-        self.inbox.send_calls(calls).ok();
+        self.inbox.send_calls(calls);
     }
 }
 

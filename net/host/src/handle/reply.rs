@@ -3,7 +3,6 @@
 use super::milestones::StageTimes;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
-use holdfast_env::{Runtime, batching, spawn};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -60,37 +59,9 @@ impl Outbox {
 /// The recipient of an outcome.
 #[derive(Debug)]
 enum Caller {
-    /// With its runtime, if that batches wake-ups.
-    One(oneshot::Sender<Outcome>, Option<Runtime>),
+    One(oneshot::Sender<Outcome>),
     /// A connection with many calls in flight.
     Connection(Arc<Outbox>, u64),
-}
-
-/// The outcomes of one step. Their callers are woken when this is dropped.
-#[derive(Default)]
-pub(crate) struct Responses {
-    connections: Vec<Arc<Outbox>>,
-    callers: Vec<(oneshot::Sender<Outcome>, Outcome)>,
-    runtime: Option<Runtime>,
-}
-
-impl Responses {
-    /// Wakes several callers from a task of their runtime. That costs one context switch, and a connection finds all
-    /// its outcomes before it writes the first.
-    pub(crate) fn deliver(mut self) {
-        if let Some(runtime) = self.runtime.take().filter(|_| self.callers.len() > 1) {
-            let _entered = runtime.enter();
-            spawn(async move { drop(self) });
-        }
-    }
-}
-
-impl Drop for Responses {
-    fn drop(&mut self) {
-        self.connections.iter().for_each(|it| it.wake());
-        // It does not matter if a caller has just left.
-        self.callers.drain(..).for_each(|(caller, outcome)| drop(caller.send(outcome)));
-    }
 }
 
 /// Ensures that a call gets an outcome, even if it is dropped.
@@ -109,7 +80,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn new(caller: oneshot::Sender<Outcome>) -> Self {
-        Self::of(Caller::One(caller, batching::runtime()))
+        Self::of(Caller::One(caller))
     }
 
     const fn of(caller: Caller) -> Self {
@@ -154,20 +125,19 @@ impl Reply {
         self
     }
 
-    /// Adds the outcome to the responses of this step. Returns false if the caller has left.
-    pub(crate) fn respond(mut self, outcome: Outcome, responses: &mut Responses) -> bool {
+    /// Delivers the outcome. Returns false if the caller has left. A connection is added to
+    /// `to_wake` instead of being woken, so that a burst wakes it only once.
+    pub(crate) fn respond(mut self, outcome: Outcome, to_wake: &mut Vec<Arc<Outbox>>) -> bool {
         match self.caller.take() {
             Some(Caller::Connection(outbox, call)) => {
-                responses.connections.extend(outbox.put(call, outcome).then_some(outbox));
+                if outbox.put(call, outcome) {
+                    to_wake.push(outbox);
+                }
+                true
             }
-            Some(Caller::One(caller, runtime @ Some(_))) if !caller.is_closed() => {
-                responses.runtime = runtime;
-                responses.callers.push((caller, outcome));
-            }
-            Some(Caller::One(caller, _)) => return caller.send(outcome).is_ok(),
-            None => return false,
+            Some(Caller::One(caller)) => caller.send(outcome).is_ok(),
+            None => false,
         }
-        true
     }
 
     fn send(&mut self, outcome: Outcome) -> bool {
@@ -176,7 +146,7 @@ impl Reply {
                 outbox.send(call, outcome);
                 true
             }
-            Some(Caller::One(caller, _)) => caller.send(outcome).is_ok(),
+            Some(Caller::One(caller)) => caller.send(outcome).is_ok(),
             None => false,
         }
     }
@@ -209,37 +179,16 @@ mod tests {
         assert_eq!(outcome.try_recv(), Ok(UNKNOWN), "the replica has taken it");
     }
 
-    #[test]
-    fn only_callers_that_batch_depend_on_their_runtime() {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let respond = || {
-            let (_entered, mut responses) = (runtime.enter(), Responses::default());
-            let outcomes = [oneshot::channel(), oneshot::channel()].map(|(caller, outcome)| {
-                assert!(Reply::new(caller).respond(UNKNOWN, &mut responses));
-                outcome
-            });
-            responses.deliver();
-            outcomes
-        };
-        assert!(respond().iter().all(|it| !it.is_empty()));
-        batching::enable();
-        let [first, second] = respond();
-        assert!(first.is_empty() && runtime.block_on(first) == Ok(UNKNOWN) && !second.is_empty());
-        let pending = respond();
-        drop(runtime);
-        assert_eq!(pending.map(|mut it| it.try_recv()), [Ok(UNKNOWN), Ok(UNKNOWN)]);
-    }
-
     #[tokio::test]
     async fn a_connection_is_woken_once_and_finds_every_outcome() {
         let outbox = Arc::new(Outbox::default());
         let reply = |call| Reply::to(Arc::clone(&outbox), call);
-        let mut responses = Responses::default();
+        let mut to_wake = Vec::new();
         for call in [1, 2] {
             let outcome = Outcome::NotCommitted(Refusal::Busy);
-            assert!(reply(call).taken().respond(outcome, &mut responses));
+            assert!(reply(call).taken().respond(outcome, &mut to_wake));
         }
-        assert_eq!(responses.connections.len(), 1);
+        assert_eq!(to_wake.len(), 1);
         drop(reply(3));
         drop(reply(4).taken());
         let found = outbox.take(Vec::new()).await;

@@ -19,7 +19,7 @@ pub use stop::Stopped;
 use crate::clock;
 use crate::handle::inbox::{Inbox, Input};
 use crate::handle::milestones::{CallTimes, Milestones};
-use crate::handle::reply::{Reply, Responses};
+use crate::handle::reply::{Outbox, Reply};
 use crate::handle::state::Phase;
 use crate::handle::{ClientCall, Handle, is_write};
 use crate::log_limiter::LogLimiter;
@@ -102,7 +102,8 @@ pub(crate) struct Runner<M: StateMachine> {
     /// The inputs of the next step.
     burst: Vec<ReplicaInput<RealLog, M>>,
     effects: Vec<ReplicaEffect<RealLog, M>>,
-    responses: Responses,
+    /// Connections that have new outcomes and have not been woken yet.
+    to_wake: Vec<Arc<Outbox>>,
     /// Member names for log lines.
     names: Membership,
     /// The members of every configuration that this process has known to be committed, and when each was
@@ -148,7 +149,7 @@ impl<M: StateMachine> Runner<M> {
             now: clock::now(),
             burst: Vec::new(),
             effects: Vec::new(),
-            responses: Responses::default(),
+            to_wake: Vec::new(),
             past_members: BTreeMap::new(),
             has_been_ready: false,
             leads_since: None,
@@ -347,7 +348,7 @@ impl<M: StateMachine> Runner<M> {
             }
         }
         self.effects = effects;
-        std::mem::take(&mut self.responses).deliver();
+        self.to_wake.drain(..).for_each(|connection| connection.wake());
     }
 
     fn complete(&mut self, ticket: Ticket, outcome: Outcome) {
@@ -383,7 +384,7 @@ impl<M: StateMachine> Runner<M> {
                 &metrics.writes,
             ));
         }
-        if !waiting.reply.respond(outcome, &mut self.responses) {
+        if !waiting.reply.respond(outcome, &mut self.to_wake) {
             metrics.event("caller_left");
         }
     }
