@@ -10,7 +10,7 @@
 use crate::duty::answer;
 use crate::ownership::{Ownership, eligible};
 use crate::records::{Codec, PartitionGoals, Rules, brokers};
-use crate::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
+use crate::{Action, Context, Duty, Event, Notice, Observation, Proposal, Reply, Step};
 use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// The pause after a pass is at least this many times as long as the pass.
+/// The pause in planning after a pass is at least this many times as long as the pass.
 const REST: u64 = 4;
 /// The maximum number of partitions that move at a time.
 const CONCURRENT_MOVES: usize = 16;
@@ -41,6 +41,8 @@ pub struct Moves {
     /// The term in which a barrier last succeeded.
     confirmed: Option<Term>,
     memory: Memory,
+    /// Nothing is planned before this time. A volume that returns is still noticed.
+    rests_until: Micros,
     in_flight: Option<InFlight>,
 }
 
@@ -101,7 +103,7 @@ impl Duty for Moves {
             (Event::Proposed(replies), Some(InFlight::Pass { started, ends_rebalance })) => {
                 log_progress(&replies, ends_rebalance, cx);
                 let took = observed.now.saturating_sub(started).min(Self::TIMEOUT);
-                return Ok(Action::Wait(Self::POLL.max(REST * took)));
+                self.rests_until = observed.now + REST * took;
             }
             _ if observed.is_new_leader() => {}
             _ if !(observed.is_leader && observed.is_ready) => *self = Self::default(),
@@ -134,12 +136,16 @@ impl Moves {
         let (members, live) = (observed.membership.clone(), observed.live_owners());
         let dead_brokers = brokers::dead(cx.view)?;
         let inputs = Inputs { goals, members, live, dead_brokers, placement_changes };
-        if memory.settled.as_ref() == Some(&inputs) {
+        let mut wishes = inputs.goals.clone();
+        wishes.retain(&inputs.members);
+        let has_returned = inputs.live.iter().any(|owner| wishes.is_lost(owner));
+        let rests = observed.now < self.rests_until && !has_returned;
+        if rests || memory.settled.as_ref() == Some(&inputs) {
             self.memory = memory;
             return idle;
         }
         let (ownership, live) = (Ownership::read(cx.view, &inputs.members)?, &inputs.live);
-        memory.observe_silence(&ownership, live, observed.now);
+        memory.observe_silence(&ownership, live, observed);
         let mut goals = inputs.goals.clone();
         let (mut commands, mut is_settled) = (Vec::new(), false);
         if live.iter().any(|owner| ownership.wishes.is_lost(owner)) {
@@ -167,10 +173,14 @@ impl Moves {
 }
 
 impl Memory {
-    fn observe_silence(&mut self, ownership: &Ownership, live: &[Owner], now: Micros) {
+    fn observe_silence(&mut self, ownership: &Ownership, live: &[Owner], observed: &Observation) {
         let owners = ownership.owned.keys().chain(ownership.held.keys());
         let silent = owners.filter(|owner| !live.contains(owner));
-        let since = |owner: &Owner| self.silent_since.get(owner).copied().unwrap_or(now);
+        // The owner may have responded between two passes.
+        let since = |owner: &Owner| {
+            let noticed = self.silent_since.get(owner).copied().unwrap_or(observed.now);
+            noticed.max(observed.last_response(owner).unwrap_or(0))
+        };
         self.silent_since = silent.map(|owner| (owner.clone(), since(owner))).collect();
     }
 

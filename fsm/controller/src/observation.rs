@@ -89,10 +89,7 @@ impl Observation {
     /// Returns the member id of each of the [`Observation::live_owners`].
     pub(crate) fn live_members(&self) -> BTreeMap<Owner, MemberId> {
         // An open connection is not enough: it stays open for seconds after its host has vanished.
-        let responds = |member| {
-            let progress = self.progress.iter().find(|peer| peer.member == member);
-            progress.and_then(|peer| peer.silent).is_some_and(|silent| silent <= self.silence_max())
-        };
+        let responds = |member| self.silence(member).is_some_and(|it| it <= self.silence_max());
         let peers = self.accepted.iter().filter(|peer| peer.is_connected && responds(peer.member));
         peers
             .map(|peer| (peer.member, &peer.owner))
@@ -100,6 +97,16 @@ impl Observation {
             .filter(|(member, owner)| self.membership.is_voter(*member) && owner.volume.0 != 0)
             .map(|(member, owner)| (owner.clone(), member))
             .collect()
+    }
+
+    fn silence(&self, member: MemberId) -> Option<Micros> {
+        self.progress.iter().find(|peer| peer.member == member)?.silent
+    }
+
+    /// Returns when the voter with this volume last responded to this leader.
+    pub(crate) fn last_response(&self, owner: &Owner) -> Option<Micros> {
+        let is_voter = |peer: &&Peer| peer.owner == *owner && self.membership.is_voter(peer.member);
+        Some(self.now.saturating_sub(self.silence(self.accepted.iter().find(is_voter)?.member)?))
     }
 
     /// True while this node has not led long enough to rely on [`Observation::live_owners`]. Some

@@ -1,9 +1,9 @@
 use crate::host::{Host, SECOND, drain, goals, moving, owner, run_with_broker, voters};
 use holdfast_consensus::Term;
-use holdfast_controller::Duty;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::records::brokers::{lease_key, record_key};
 use holdfast_controller::records::{Codec, PartitionGoals, Rules};
+use holdfast_controller::{Action, Duty, Event};
 
 #[test]
 fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
@@ -91,7 +91,7 @@ fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silen
     let (mut host, mut moves) = (Host::new(), Moves::default());
     host.place("t", 1, 3, Some(1));
     let mut run = |host: &mut Host, is_up, duration| {
-        host.set_peer(3, is_up, Some(0));
+        host.set_peer(3, is_up, is_up.then_some(0));
         host.run(&mut moves, duration);
         host.spread()
     };
@@ -105,6 +105,38 @@ fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silen
     drain(&mut host, 3, &[3]);
     assert_eq!(run(&mut host, false, 5 * SECOND), [0, 0, 1]);
     assert_eq!(run(&mut host, false, Moves::POLL), [1, 0, 0]);
+}
+
+/// The silent volume of n3 is declared lost, and the commit of one pass takes five seconds.
+fn after_a_slow_pass() -> (Host, Moves, Action<std::convert::Infallible>) {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("t", 1, 3, Some(1));
+    host.set_peer(3, false, None);
+    drain(&mut host, 3, &[3]);
+    host.run(&mut moves, SECOND);
+    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
+    host.advance(5 * SECOND);
+    let next = host.step(&mut moves, Event::Proposed(Vec::new()));
+    (host, moves, next)
+}
+
+#[test]
+fn a_volume_that_returns_after_a_slow_pass_is_noticed_at_once() {
+    let (mut host, mut moves, next) = after_a_slow_pass();
+    assert!(matches!(next, Action::Wait(Moves::POLL)));
+    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Wait(_)), "it still rests");
+    host.set_peer(3, true, Some(0));
+    host.run(&mut moves, Moves::POLL);
+    assert!(!goals(&host).is_lost(&owner(3)));
+}
+
+#[test]
+fn a_response_between_two_passes_interrupts_the_silence() {
+    let (mut host, mut moves, _) = after_a_slow_pass();
+    host.advance(20 * SECOND);
+    host.set_peer(3, false, Some(SECOND));
+    host.run(&mut moves, Moves::POLL);
+    assert_eq!(host.spread(), [0, 0, 1], "it responded a second ago");
 }
 
 /// Two voters with six partitions each, under these rules.
