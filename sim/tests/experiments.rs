@@ -106,6 +106,17 @@ fn one_waiting_client_is_no_outage_and_a_lost_leader_is_reported() {
 }
 
 #[test]
+fn a_machine_without_power_lets_its_clients_time_out() {
+    let text = r#"
+        trials = 1
+        workload = { at = "n2", requests = 2, interval_ms = 900, timeout_ms = 400 }
+        faults.x = { kind = ["kill", "power-loss"], target = "n2", at_ms = 0 }"#;
+    let report = report(text, &[]);
+    let waits = medians(&report, "unavailable_ms");
+    assert!(waits[0] < 20.0 && waits[1] > 400.0, "{report}");
+}
+
+#[test]
 fn faults_combine() {
     let text = r#"
         trials = 1
@@ -162,6 +173,8 @@ fn mistakes_name_their_line() {
         ("disk.sync_ms = '5s'", "expected milliseconds"),
         ("timers.election_ms = '300-150'", "expected milliseconds"),
         ("network.loss_percent = 0.01", "network.loss_percent must be"),
+        ("case = { disk = [{ sync_ms = 2 }] }\ndisk.apply_ms = 1", "a table and a list"),
+        ("case = { disk = { sync_ms = 2 } }\ndisk = [{ apply_ms = 1 }]", "a table and a list"),
         ("leader = 'n4'", "leader names no member"),
         ("leader = ''", "leader names no member"),
         ("regions.a = { b = 1, c = 1 }", "regions lacks the round trip between b and c"),

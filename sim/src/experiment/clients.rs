@@ -48,6 +48,8 @@ pub(super) struct Clients<'a> {
     all: Vec<Client>,
     due: BTreeSet<(Micros, usize)>,
     calls: BTreeMap<Ticket, usize>,
+    /// The members without power. Their machines do not even refuse a connection.
+    pub(super) unpowered: BTreeSet<usize>,
     /// When the measurement ended. Later requests only keep up the load until the earlier ones are complete.
     pub(super) ended: Option<Micros>,
     /// The measured requests that are not complete.
@@ -78,6 +80,7 @@ impl<'a> Clients<'a> {
             all,
             due,
             calls: BTreeMap::new(),
+            unpowered: BTreeSet::new(),
             ended: None,
             in_flight: 0,
             waiting_since: 0,
@@ -162,6 +165,11 @@ impl<'a> Clients<'a> {
             ));
         }
         let (Client { member, key, is_read, .. }, now) = (&self.all[id], world.now());
+        let timeout = self.workload.timeout_ms.0;
+        if self.unpowered.contains(member) {
+            self.schedule(id, now + timeout, Step::TimeOut(None));
+            return Ok(());
+        }
         let is_local =
             *is_read && self.workload.read_level == ReadLevel::Local && !world.is_paused(*member);
         if is_local || !world.is_running(*member) {
@@ -179,7 +187,6 @@ impl<'a> Clients<'a> {
                 command: put.encode_unique(None, self.attempts.into()).expect("a valid command"),
             }
         };
-        let timeout = self.workload.timeout_ms.0;
         let ticket = world.call(*member, call, timeout)?;
         self.schedule(id, now + timeout, Step::TimeOut(ticket));
         self.calls.extend(ticket.map(|it| (it, id)));

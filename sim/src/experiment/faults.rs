@@ -132,7 +132,10 @@ impl<'a> Faults<'a> {
                     world.crash(node, false);
                     clients.disconnect(node, now);
                 }
-                FaultKind::PowerLoss => world.crash(node, true),
+                FaultKind::PowerLoss => {
+                    world.crash(node, true);
+                    clients.unpowered.insert(node);
+                }
                 FaultKind::Pause if world.is_running(node) => world.pause(node),
                 FaultKind::StallDisk => world.stall_lane(node, Lane::Log),
                 FaultKind::DropEntries => world.drop_entries(node, true),
@@ -178,6 +181,7 @@ impl<'a> Faults<'a> {
         for &node in targets {
             self.active.entry((kind, node)).and_modify(|count| *count -= 1);
             let has = |kind| self.active.get(&(kind, node)).is_some_and(|count| *count > 0);
+            clients.unpowered.retain(|it| *it != node || has(FaultKind::PowerLoss));
             match kind {
                 FaultKind::Partition => {
                     crossing(node, targets, members).for_each(|(from, to)| world.mend(from, to))

@@ -80,7 +80,7 @@ impl Experiment {
         let mut cases = Vec::new();
         for changes in overrides {
             let mut settings = Spanned::new(0..0, DeValue::Table(root.clone()));
-            merge(&mut settings, &changes);
+            merge(&mut settings, &changes)?;
             expand(text, settings, &mut cases)?;
         }
         Ok(Self { cases, plot: plot.unwrap_or_default() })
@@ -93,18 +93,26 @@ fn alternatives<'a>(list: &Value<'a>) -> Result<Vec<Value<'a>>, Error> {
     values.map(|it| it.to_vec()).ok_or_else(why)
 }
 
-fn merge<'a>(base: &mut Value<'a>, changes: &Value<'a>) {
-    let (DeValue::Table(table), DeValue::Table(changed)) = (base.get_mut(), changes.get_ref())
-    else {
-        return base.clone_from(changes);
+fn merge<'a>(base: &mut Value<'a>, changes: &Value<'a>) -> Result<(), Error> {
+    let (table, changed) = match (base.get_mut(), changes.get_ref()) {
+        (DeValue::Table(table), DeValue::Table(changed)) => (table, changed),
+        (DeValue::Table(_), DeValue::Array(_)) | (DeValue::Array(_), DeValue::Table(_)) => {
+            let why = "a table and a list of tables do not combine; set this only in the cases";
+            return Err(Error(Some(changes.span().start), why.to_owned()));
+        }
+        _ => {
+            base.clone_from(changes);
+            return Ok(());
+        }
     };
     for (key, value) in changed {
         match table.get_mut(key) {
             // A placement replaces another one as a whole.
-            Some(old) if key.get_ref() != "members" => merge(old, value),
+            Some(old) if key.get_ref() != "members" => merge(old, value)?,
             _ => drop(table.insert(key.clone(), value.clone())),
         }
     }
+    Ok(())
 }
 
 /// The list that comes first in the file, and its dotted name.

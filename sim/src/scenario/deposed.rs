@@ -60,6 +60,8 @@ pub(super) fn orphan_sweep(driver: &mut ScenarioDriver, leader: usize) -> Verdic
     if driver.world.run_until_true(knows, driver.world.now() + 8 * SECOND)? {
         driver
             .tell_of(R, "reaches only n2, accepts it as the leader, and learns of the first move");
+    } else if leader == L {
+        return Err(off_plot("n1 has not learned of the first move from n2"));
     }
     driver.world.sweep_now(R)?;
     reconnect(driver, leader)?;

@@ -38,8 +38,8 @@ pub(super) fn applied_index(driver: &ScenarioDriver) -> u64 {
 impl Rollback {
     /// Starts the cluster.
     pub(super) fn open(self, driver: &mut ScenarioDriver) -> Verdict {
-        if self != Self::PowerFailure {
-            // Reordered responses can remove a new cursor, which any restart turns into a loss.
+        if self != Self::PowerFailure && driver.mode == Mode::Leader {
+            // In this mode, reordered responses can remove a new cursor, which any restart turns into a loss.
             driver.world.order_notes();
         }
         if self == Self::DiskFull {
