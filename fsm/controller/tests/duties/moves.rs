@@ -78,7 +78,7 @@ fn a_move_is_aborted_after_its_target_was_silent_for_30_seconds_without_interrup
     host.place("t", 1, 1, Some(2));
     drain(&mut host, 1, &[]);
     for (is_up, seconds) in [(false, 29), (true, 1), (false, 30)] {
-        host.set_peer(2, is_up, Some(0));
+        host.set_peer(2, is_up, is_up.then_some(0));
         host.run(&mut moves, seconds * SECOND);
     }
     assert_eq!(host.proposed, []);
