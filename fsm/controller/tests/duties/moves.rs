@@ -137,6 +137,10 @@ fn a_response_between_two_passes_interrupts_the_silence() {
     host.set_peer(3, false, Some(SECOND));
     host.run(&mut moves, Moves::POLL);
     assert_eq!(host.spread(), [0, 0, 1], "it responded a second ago");
+    host.advance(4 * SECOND);
+    host.set_peer(3, false, Some(5 * SECOND + Moves::POLL));
+    host.run(&mut moves, Moves::POLL);
+    assert_eq!(host.spread(), [1, 0, 0]);
 }
 
 /// Two voters with six partitions each, under these rules.
