@@ -98,7 +98,7 @@ pub(crate) fn start_job(kind: &'static str, job: Box<dyn FnOnce() -> Job + Send>
         return drop(tokio::task::spawn_blocking(move || job()()));
     };
     let (before, after) = simulation.latency(kind);
-    simulation.spawn(Box::pin(async move {
+    simulation.spawn_blocking(Box::pin(async move {
         sleep(before).await;
         let report = job();
         sleep(after).await;

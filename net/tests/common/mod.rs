@@ -290,6 +290,7 @@ pub(crate) fn http_with(
     body: &[u8],
 ) -> (u16, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    stream.set_read_timeout(Some(2 * PATIENCE)).expect("an open socket");
     let head = format!(
         "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{}content-length: {}\r\n\r\n",
         headers.iter().map(|line| format!("{line}\r\n")).collect::<String>(),

@@ -105,6 +105,7 @@ impl LocalAccess {
 }
 
 /// The access file of a running node.
+#[derive(Clone)]
 pub struct LocalAccessFile {
     dir: PathBuf,
     pub(crate) contents: LocalAccess,
@@ -155,8 +156,8 @@ impl LocalAccessFile {
         &self.dir
     }
 
-    /// Replaces the file.
-    pub fn write(&self) {
+    /// Replaces the file. This waits for the disk, so call it on a clone: requests lock the original.
+    pub(crate) fn write(&self) {
         let write = || {
             env::open_disk(&self.dir)?.replace_private(FILE, &serde_json::to_vec(&self.contents)?)
         };

@@ -79,7 +79,10 @@ pub trait Local: Sync {
 
 /// A node's authentication state and audit log.
 pub struct Auth {
+    /// Invariant: nobody waits for the disk while holding this lock, because requests take it.
     access_file: Mutex<LocalAccessFile>,
+    /// Held while the access file is written.
+    pub(crate) writing: Mutex<()>,
     /// The digest of the secret in the data directory.
     owner: [u8; 32],
     passwords: Passwords,
@@ -141,6 +144,7 @@ impl Auth {
         Ok(Self {
             owner: token::digest(&access_file.contents.secret),
             access_file: Mutex::new(access_file),
+            writing: Mutex::default(),
             passwords: Passwords::new()?,
             logins: Logins::default(),
             audit: Audit::new(&config.name, &config.data_dir)?,

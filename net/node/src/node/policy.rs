@@ -11,9 +11,8 @@ use std::time::Duration;
 pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
     let is_due = || node.auth().access_file().contents.founds;
     if is_due() && commit_policy(node, within).await {
-        let mut access_file = node.auth().access_file();
-        access_file.contents.founds = false;
-        access_file.write();
+        // The access task writes the file. If the node stops before that, its next commit changes nothing.
+        node.auth().access_file().contents.founds = false;
     }
     !is_due()
 }

@@ -2,11 +2,11 @@
 //! policy of a new cluster.
 
 use crate::auth::Auth;
-use crate::auth::access_file::{Certificates, Policy};
+use crate::auth::access_file::{Certificates, LocalAccess};
 use crate::node::policy::settle_policy;
 use crate::node::{Node, Phase};
 use holdfast_env as env;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 /// The polling intervals before and after the file is first written.
@@ -16,27 +16,21 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Auth {
-    /// Records that this node is bootstrapping a cluster.
+    /// Records durably that this node is bootstrapping a cluster. Call it on a thread that may block.
     pub(crate) fn on_bootstrap(&self) {
-        let mut access_file = self.access_file();
-        if access_file.rejects_remote_callers {
-            access_file.contents.founds = true;
-            access_file.write();
+        if self.access_file().rejects_remote_callers {
+            self.access_file().contents.founds = true;
+            self.write_access_file();
         }
     }
 
-    /// The policy to start with next time. A node that has not caught up knows no better one than it started with.
-    async fn policy_to_record(&self, node: &Node) -> Policy {
-        match node.has_caught_up() {
-            true => self.last_known_policy(node).await,
-            false => self.access_file().contents.asks,
-        }
-    }
-
-    fn record_policy(&self, policy: Policy) {
-        let mut access_file = self.access_file();
-        access_file.contents.asks = policy;
+    /// Writes the current contents, and returns them.
+    fn write_access_file(&self) -> LocalAccess {
+        // Cloning under this lock ensures that the last write has the newest contents.
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let access_file = self.access_file().clone();
         access_file.write();
+        access_file.contents
     }
 }
 
@@ -47,6 +41,15 @@ fn may_write(node: &Node) -> bool {
     !is_fenced && matches!(published.phase, Phase::Running | Phase::Waiting(_))
 }
 
+/// Writes the file if its contents differ from `written`.
+async fn save(node: &Arc<Node>, written: &mut Option<LocalAccess>) {
+    if written.as_ref() != Some(&node.auth().access_file().contents) {
+        let node = Arc::clone(node);
+        let write = move || may_write(&node).then(|| node.auth().write_access_file());
+        *written = super::runner::blocking(write).await.flatten();
+    }
+}
+
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     let (auth, mut written) = (node.auth(), None);
@@ -54,13 +57,15 @@ pub(crate) async fn run(node: Arc<Node>) {
         node.security().map(|security| Certificates::of(&security.plan().files));
     loop {
         if may_write(&node) {
-            let policy = auth.policy_to_record(&node).await;
-            if written != Some(policy) {
-                auth.record_policy(policy);
-                written = Some(policy);
+            // A node that has not caught up knows no better policy than it started with.
+            if node.has_caught_up() {
+                let policy = auth.last_known_policy(&*node).await;
+                auth.access_file().contents.asks = policy;
             }
+            save(&node, &mut written).await;
             if matches!(node.published().phase, Phase::Running) {
                 settle_policy(&node, TIMEOUT).await;
+                save(&node, &mut written).await;
             }
         }
         env::sleep(if written.is_some() { POLL_EVERY } else { FIRST_POLL_EVERY }).await;

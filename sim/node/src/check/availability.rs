@@ -7,15 +7,32 @@ use super::rights::{Caller, WRITE_GRACE};
 use crate::clients::request::Request;
 use crate::storage::space::may_be_at_quota;
 use crate::world::machine::Machine;
-use crate::world::{MILLISECOND, SECOND, World, sleep};
+use crate::world::{MILLISECOND, SECOND, World, sleep, world};
 use holdfast_consensus::Micros;
 use holdfast_consensus::fault::Refusal;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::Need;
+use std::pin::Pin;
 
 /// An idle watch starts a barrier after five seconds, and waits three for it. Before that it may have reused a
 /// confirmation for one second, and its client may read slowly.
 const WATCH_LIMIT: Micros = 9_800 * MILLISECOND;
+
+/// Runs a task that shares its thread with requests. A sync takes no time here, but a stalled one would block them all.
+pub(crate) async fn without_syncs<T>(mut task: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
+    std::future::poll_fn(|cx| {
+        let world = world();
+        let Some(machine) = world.current_machine() else { return task.as_mut().poll(cx) };
+        let disk = machine.disk();
+        let (before, poll, after) = (disk.counts(), task.as_mut().poll(cx), disk.counts());
+        if after.log.syncs + after.store.syncs > before.log.syncs + before.store.syncs {
+            let name = &machine.name;
+            world.fail("availability", format!("{name} syncs a file outside a blocking job"));
+        }
+        poll
+    })
+    .await
+}
 
 /// Checks the error of a request that reached its node at the time `sent`.
 pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result<(), String> {

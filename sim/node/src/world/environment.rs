@@ -58,6 +58,10 @@ impl Simulation for Environment {
     }
 
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        self.spawn_blocking(Box::pin(check::availability::without_syncs(task)));
+    }
+
+    fn spawn_blocking(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
         let world = world();
         world.executor.spawn(world.executor.current(), task);
     }
