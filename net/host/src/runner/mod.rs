@@ -215,7 +215,6 @@ impl<M: StateMachine> Runner<M> {
         if self.is_over() {
             return None;
         }
-        // Inputs can change the status without any effect, for example while replies wait for a stalled disk.
         if self.now >= self.publish_at.unwrap_or(self.published_at + REFRESH) || is_stale {
             self.publish();
         }
@@ -321,12 +320,11 @@ impl<M: StateMachine> Runner<M> {
         self.burst.clear();
     }
 
-    /// Performs the effects that the replica has produced.
+    /// Performs the effects that the replica has produced. Call it after each use of the replica.
     fn perform(&mut self) {
         let mut effects = std::mem::take(&mut self.effects);
-        if !effects.is_empty() {
-            self.publish_at.get_or_insert(self.now + PUBLISH_WITHIN);
-        }
+        // An input can change the status without any effect, for example if its entry waits for the disk.
+        self.publish_at.get_or_insert(self.now + PUBLISH_WITHIN);
         for effect in effects.drain(..) {
             simulated::report(self.link.group, &effect);
             match effect {

@@ -25,10 +25,9 @@ pub(super) struct LogTime {
     now: Stamp,
     /// When the cluster may last have been able to commit.
     able_at: Micros,
-    /// At the previous sample: whether a quorum was connected, the last commit, and whether the leader had no write in flight.
+    /// At the previous sample: whether a quorum was connected, and the last commit.
     has_contact: bool,
     committed: LogId,
-    is_durable: bool,
     uncommitted: VecDeque<Stamp>,
     /// The last entry that was checked, and the bounds that earlier entries put on log time at that moment.
     checked: Option<(Stamp, Micros, Micros)>,
@@ -103,11 +102,7 @@ impl LogTime {
             self.now.least += now - previous - drift;
         }
         let is_new = std::mem::replace(&mut self.now.id, status.last) < status.last;
-        // Without peers, an entry that queues behind a write is published only after that write.
-        let is_prompt = std::mem::replace(&mut self.is_durable, status.durable == status.last)
-            || !status.peers.is_empty();
         if is_new
-            && is_prompt
             && status.last.term == status.hard.term
             && truth.hosts[leader].absent_at + truth.slack < now
         {
