@@ -204,7 +204,8 @@ impl<D: Disk> Metastore<D> {
 
     fn create_copy(&mut self, live: &Store, is_requested: bool) -> Result<(), StoreFault> {
         remove(&self.disk, NEW_FILE)?;
-        self.compacting.is_optional = !self.compacting.is_wanted(live) && !self.low();
+        let is_needed = self.low() || self.space.as_ref().is_some_and(Space::exceeds_share);
+        self.compacting.is_optional = !self.compacting.is_wanted(live) && !is_needed;
         if let Some(space) = &self.space {
             let full = || StoreFault::Full { detail: "a copy of its file does not fit".to_owned() };
             self.compacting.borrows_reserve =

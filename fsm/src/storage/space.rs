@@ -159,10 +159,15 @@ impl<D: Disk> Space<D> {
         self.low.is_some() || self.is_at_rest() && self.sizes.used > self.resting_bytes()
     }
 
+    /// The quota assumes that the file is within its share. A larger one must shrink before the state needs its space.
+    pub(crate) const fn exceeds_share(&self) -> bool {
+        self.sizes.file > self.shares.store
+    }
+
     /// True if space should be returned, and a compaction would return some.
     pub(crate) fn wants_compaction(&self) -> bool {
         let enough = (self.compact_bytes / 8 * 9).max(self.sizes.state / 4 * 7) + self.unit / 4;
-        self.should_shrink() && self.sizes.file > enough
+        (self.should_shrink() || self.exceeds_share()) && self.sizes.file > enough
     }
 
     /// Returns `None` if a compaction does not fit, and otherwise whether it must borrow the reserve. It does so only if
@@ -171,8 +176,8 @@ impl<D: Disk> Space<D> {
     pub(crate) fn compaction_fits(&self, is_requested: bool) -> Option<bool> {
         // A copy has full pages, unless its rows are large. If it does not fit after all, it is postponed.
         let needed = self.compact_bytes.min(self.sizes.state / 2 * 3) + self.ballast_min();
-        let may_borrow = is_requested
-            || self.sizes.file > self.shares.store && (self.low.is_some() || self.is_at_rest());
+        let may_borrow =
+            is_requested || self.exceeds_share() && (self.low.is_some() || self.is_at_rest());
         let Status { room, spare, .. } = self.status;
         let fits = needed + if self.low.is_some() { 0 } else { self.margin() } <= room;
         (fits || may_borrow && needed <= room + spare).then_some(!fits || self.low.is_some())
@@ -190,7 +195,7 @@ impl<D: Disk> Space<D> {
     /// True if the group is low because of the free pages in its file, and no copy fits.
     pub(crate) fn is_oversized(&self) -> bool {
         self.low.is_some()
-            && self.sizes.file > self.shares.store
+            && self.exceeds_share()
             && self.wants_compaction()
             && self.status.exports == 0
             && self.status.room + self.status.spare < self.compact_bytes + self.ballast_min()

@@ -101,6 +101,24 @@ fn store_at_rest_shrinks_without_entries() {
 }
 
 #[test]
+fn file_above_its_share_shrinks_during_writes() {
+    let mut replica = Replica::on(&MemDisk::new(), 8 << 20);
+    replica.rewrite();
+    let pinned = replica.store.view().image().unwrap();
+    while replica.usage().file < 4 << 20 {
+        replica.rewrite();
+    }
+    drop(pinned);
+    let has_shrunk = (0..60).any(|_| {
+        replica.rewrite();
+        replica.store.make_room();
+        assert!(!replica.store.low());
+        replica.usage().file < 2 << 20
+    });
+    assert!(has_shrunk, "the state cannot grow to its quota: {:?}", replica.usage());
+}
+
+#[test]
 fn oversized_file_is_compacted_in_place_on_a_full_disk() {
     let disk = MemDisk::new();
     let mut replica = Replica::on(&disk, 4 << 20);
