@@ -139,6 +139,8 @@ impl Moves {
         let mut wishes = inputs.goals.clone();
         wishes.retain(&inputs.members);
         let has_returned = inputs.live.iter().any(|owner| wishes.is_lost(owner));
+        // A response ends a silence, even if no pass runs now.
+        memory.silent_since.retain(|owner, _| !inputs.live.contains(owner));
         let rests = observed.now < self.rests_until && !has_returned;
         if rests || memory.settled.as_ref() == Some(&inputs) {
             self.memory = memory;

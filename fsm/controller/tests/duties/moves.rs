@@ -143,6 +143,28 @@ fn a_response_between_two_passes_interrupts_the_silence() {
     assert_eq!(host.spread(), [1, 0, 0]);
 }
 
+#[test]
+fn a_response_during_a_rest_counts_after_its_member_is_removed() {
+    let (mut host, mut moves) = (Host::new(), Moves::default());
+    host.place("t", 1, 3, Some(1));
+    host.set_peer(3, false, None);
+    drain(&mut host, 3, &[]);
+    host.run(&mut moves, SECOND);
+    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
+    host.advance(5 * SECOND);
+    host.step(&mut moves, Event::Proposed(Vec::new()));
+    host.advance(19 * SECOND);
+    host.set_peer(3, true, Some(0));
+    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Wait(_)), "it still rests");
+    host.set_peer(3, false, None);
+    drain(&mut host, 3, &[3]);
+    host.configure(voters([1, 2]));
+    host.run(&mut moves, 3 * SECOND);
+    assert_eq!(host.spread(), [0, 0, 1], "it responded three seconds ago");
+    host.run(&mut moves, 4 * SECOND);
+    assert_eq!(host.spread(), [1, 0, 0]);
+}
+
 /// Two voters with six partitions each, under these rules.
 fn two_voters(rules: &'static str) -> Host {
     let mut host = Host::new();
