@@ -506,6 +506,14 @@ fn deterministic_crates_share_clippy_config() {
     }
 }
 
+/// With them redb writes other bytes, so a seed would give another trace in that profile.
+#[test]
+fn no_profile_has_the_debug_assertions_of_redb() {
+    let manifest = read("Cargo.toml");
+    let settings = Vec::from_iter(manifest.lines().filter(|it| it.contains("debug-assertions")));
+    assert_eq!(settings, ["redb = { opt-level = 3, debug-assertions = false }"]);
+}
+
 /// Loads a fixture, whose text follows `---`. `@path P` is the path to assume, `@violation N` is a
 /// line that must be reported, and `@fill N TEXT` expands to N lines of TEXT.
 fn fixture(name: &str) -> (Source, BTreeSet<usize>) {
