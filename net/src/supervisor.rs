@@ -6,6 +6,7 @@
 
 use holdfast_node::node::{Node, Phase, Published};
 use holdfast_node::stderr::say;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
@@ -110,8 +111,9 @@ fn status_line(text: &str) -> String {
 
 fn open(name: &str) -> std::io::Result<(UnixDatagram, SocketAddr)> {
     let to = match name.strip_prefix('@') {
+        #[cfg(target_os = "linux")]
         Some(name) => SocketAddr::from_abstract_name(name)?,
-        None => SocketAddr::from_pathname(name)?,
+        _ => SocketAddr::from_pathname(name)?,
     };
     let socket = UnixDatagram::unbound()?;
     // A manager that does not listen must not hold up a node.

@@ -45,6 +45,7 @@ enum Verb {
     /// acknowledged data is lost or unexpected data appears.
     CrashExplore(cli::crash_explore::CrashExplore),
     /// Corrupt a data directory on purpose, to see how its node recovers.
+    #[cfg(unix)]
     Damage(cli::damage::Damage),
     /// Flip a bit in each byte of one member's log, one byte per run; exit 1 if acknowledged data
     /// is lost or wrong data is served.
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
         Verb::Experiment(command) => command.execute(),
         Verb::Explore(command) => command.execute(),
         Verb::CrashExplore(command) => command.execute(),
+        #[cfg(unix)]
         Verb::Damage(command) => command.execute(),
         Verb::FlipEveryByte(command) => command.execute(),
         Verb::Scenario(command) => command.execute(),

@@ -7,7 +7,14 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Returns `CLOCK_BOOTTIME` in microseconds. It is monotonic and includes suspend, so a machine
+/// The clock that counts suspend. Leases depend on that, so there is no default for other systems.
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
+/// Unlike on Linux, this clock runs while the system is asleep. See `clock_gettime(3)`.
+#[cfg(target_os = "macos")]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// Returns the time since boot in microseconds. It is monotonic and includes suspend, so a machine
 /// that slept cannot rely on an expired lease or an old contact. It does not include the pause of a
 /// virtual machine.
 #[must_use]
@@ -15,7 +22,7 @@ pub fn now() -> Micros {
     if let Some(simulation) = simulation() {
         return simulation.now();
     }
-    let t = clock_gettime(ClockId::Boottime);
+    let t = clock_gettime(CLOCK);
     let seconds = u64::try_from(t.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(t.tv_nsec).unwrap_or(0);
     seconds * 1_000_000 + nanos / 1_000
@@ -126,11 +133,7 @@ pub fn fill_random(into: &mut [u8]) -> std::io::Result<()> {
         simulation.fill_random(into);
         return Ok(());
     }
-    let mut done = 0;
-    while done < into.len() {
-        done += rustix::rand::getrandom(&mut into[done..], rustix::rand::GetRandomFlags::empty())?;
-    }
-    Ok(())
+    getrandom::fill(into).map_err(std::io::Error::other)
 }
 
 /// Returns 64 random bits from the system.

@@ -2,6 +2,7 @@
 
 pub(crate) mod check_history;
 pub(crate) mod crash_explore;
+#[cfg(unix)]
 pub(crate) mod damage;
 pub(crate) mod evidence;
 pub(crate) mod experiment;

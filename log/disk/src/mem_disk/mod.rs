@@ -384,6 +384,7 @@ impl Drop for MemFile {
 }
 
 impl MemFile {
+    #[cfg(unix)]
     pub(crate) const fn inode(&self) -> u64 {
         self.ino.0
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
 /// A connection is closed if the peer accepts no data for this duration, because the queued
-/// messages are stale by then. It is also the TCP user timeout, as a fallback for
+/// messages are stale by then. On Linux it is also the TCP user timeout, as a fallback for
 /// [`PeerTimeouts::silent`](super::pace::PeerTimeouts::silent).
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The TCP keepalive idle time and interval. Keepalives let the listener, which writes nothing,
@@ -24,8 +24,11 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
-    let timeout_ms = u32::try_from(WRITE_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-    sockopt::set_tcp_user_timeout(stream, timeout_ms)?;
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(
+        stream,
+        WRITE_TIMEOUT.as_millis().try_into().unwrap_or(u32::MAX),
+    )?;
     Ok(())
 }
 

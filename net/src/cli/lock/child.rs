@@ -5,9 +5,7 @@ use super::tree::{Process, descendants};
 use futures_util::future::select_all;
 use holdfast_node::stderr::say;
 use rustix::io::Errno;
-use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
-};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, IsTerminal};
 use std::os::unix::process::CommandExt;
@@ -52,8 +50,7 @@ impl Child {
         let signals = signals.collect::<io::Result<_>>();
         let signals =
             signals.map_err(|e| Failure::environment(format!("cannot handle signals: {e}")))?;
-        let adopting = set_child_subreaper(Some(getpid())).map_err(io::Error::from);
-        let inherited = adopting.and_then(|()| descendants(&[])).unwrap_or_else(|e| {
+        let inherited = adopt_orphans().and_then(|()| descendants(&[])).unwrap_or_else(|e| {
             say(format_args!(
                 "cannot track the command's processes: {e}; some may outlive the lock"
             ));
@@ -179,6 +176,14 @@ impl Child {
             report(kill_process(process.pid, signal));
         }
     }
+}
+
+/// Makes this process the parent of the descendants whose own parent exits.
+fn adopt_orphans() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    return Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?);
+    #[cfg(not(target_os = "linux"))]
+    Err(ErrorKind::Unsupported.into())
 }
 
 fn report(sent: Result<(), Errno>) {
