@@ -18,7 +18,7 @@ pub mod topics;
 use crate::config::Config;
 use crate::error::{Error, Kind};
 use crate::reading::{Reader, reading};
-use access_file::{LocalAccessFile, Policy};
+use access_file::{LocalAccess, LocalAccessFile, Policy};
 use audit::{Audit, AuditEvent};
 use caller::{Caller, Origin, Principal};
 use holdfast_fsm::View;
@@ -81,8 +81,8 @@ pub trait Local: Sync {
 pub struct Auth {
     /// Invariant: nobody waits for the disk while holding this lock, because requests take it.
     access_file: Mutex<LocalAccessFile>,
-    /// Held while the access file is written.
-    pub(crate) writing: Mutex<()>,
+    /// What this process has last written to the access file. It is locked during a write.
+    pub(crate) written: Mutex<Option<LocalAccess>>,
     /// The digest of the secret in the data directory.
     owner: [u8; 32],
     passwords: Passwords,
@@ -144,7 +144,7 @@ impl Auth {
         Ok(Self {
             owner: token::digest(&access_file.contents.secret),
             access_file: Mutex::new(access_file),
-            writing: Mutex::default(),
+            written: Mutex::default(),
             passwords: Passwords::new()?,
             logins: Logins::default(),
             audit: Audit::new(&config.name, &config.data_dir)?,

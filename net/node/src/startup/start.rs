@@ -109,6 +109,10 @@ async fn run_replica(
     store.on_revision(node.history.get_or_init(history).waker());
     prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
     let worker = Worker::start(Arc::clone(node), storage, store.view());
+    // Commands with `--data-dir` need this start's secret as soon as the node is ready.
+    if replica.status(clock::now()).held.is_none() {
+        node.auth.write_access_file();
+    }
     let disk = startup.disk.clone();
     let stopped = startup.run(replica, log, store).await;
     // Invariant: no broker writes to a partition after another process can lock the directory.

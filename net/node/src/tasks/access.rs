@@ -1,15 +1,16 @@
 //! Keeps the [local access file](crate::auth::access_file) up to date, and commits the access
 //! policy of a new cluster.
 
+use super::runner::blocking;
 use crate::auth::Auth;
-use crate::auth::access_file::{Certificates, LocalAccess};
+use crate::auth::access_file::Certificates;
 use crate::node::policy::settle_policy;
 use crate::node::{Node, Phase};
 use holdfast_env as env;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-/// The polling intervals before and after the file is first written.
+/// The polling intervals before and while the file may be written.
 const FIRST_POLL_EVERY: Duration = Duration::from_millis(50);
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The timeout for committing the policy. A failed attempt is retried.
@@ -24,13 +25,20 @@ impl Auth {
         }
     }
 
-    /// Writes the current contents, and returns them.
-    fn write_access_file(&self) -> LocalAccess {
+    /// Writes the file if its contents have changed. Call it on a thread that may block.
+    pub(crate) fn write_access_file(&self) {
         // Cloning under this lock ensures that the last write has the newest contents.
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         let access_file = self.access_file().clone();
-        access_file.write();
-        access_file.contents
+        if written.as_ref() != Some(&access_file.contents) {
+            access_file.write();
+            *written = Some(access_file.contents);
+        }
+    }
+
+    /// True if the file is up to date. This does not wait for a write.
+    fn is_written(&self) -> bool {
+        self.written.try_lock().is_ok_and(|it| it.as_ref() == Some(&self.access_file().contents))
     }
 }
 
@@ -41,33 +49,37 @@ fn may_write(node: &Node) -> bool {
     !is_fenced && matches!(published.phase, Phase::Running | Phase::Waiting(_))
 }
 
-/// Writes the file if its contents differ from `written`.
-async fn save(node: &Arc<Node>, written: &mut Option<LocalAccess>) {
-    if written.as_ref() != Some(&node.auth().access_file().contents) {
-        let node = Arc::clone(node);
-        let write = move || may_write(&node).then(|| node.auth().write_access_file());
-        *written = super::runner::blocking(write).await.flatten();
+/// Brings the file up to date on the blocking pool.
+async fn save(node: &Arc<Node>) {
+    if !node.auth().is_written() {
+        let (node, unlocked) = (Arc::clone(node), Arc::clone(&node.unlocked).read_owned().await);
+        blocking(move || (!*unlocked && may_write(&node)).then(|| node.auth().write_access_file()))
+            .await;
     }
 }
 
-/// Runs until the node stops.
-pub(crate) async fn run(node: Arc<Node>) {
-    let (auth, mut written) = (node.auth(), None);
-    auth.access_file().contents.certificates =
+/// Completes the contents of the file at once, and returns the task.
+pub(crate) fn run(node: Arc<Node>) -> impl Future<Output = ()> {
+    node.auth().access_file().contents.certificates =
         node.security().map(|security| Certificates::of(&security.plan().files));
-    loop {
-        if may_write(&node) {
-            // A node that has not caught up knows no better policy than it started with.
-            if node.has_caught_up() {
-                let policy = auth.last_known_policy(&*node).await;
-                auth.access_file().contents.asks = policy;
-            }
-            save(&node, &mut written).await;
-            if matches!(node.published().phase, Phase::Running) {
-                settle_policy(&node, TIMEOUT).await;
-                save(&node, &mut written).await;
+    async move {
+        let auth = node.auth();
+        loop {
+            if may_write(&node) {
+                // A node that has not caught up knows no better policy than it started with.
+                if node.has_caught_up() {
+                    let policy = auth.last_known_policy(&*node).await;
+                    auth.access_file().contents.asks = policy;
+                }
+                save(&node).await;
+                if matches!(node.published().phase, Phase::Running) {
+                    settle_policy(&node, TIMEOUT).await;
+                    save(&node).await;
+                }
+                env::sleep(POLL_EVERY).await;
+            } else {
+                env::sleep(FIRST_POLL_EVERY).await;
             }
         }
-        env::sleep(if written.is_some() { POLL_EVERY } else { FIRST_POLL_EVERY }).await;
     }
 }
