@@ -24,3 +24,5 @@ kill $again $dev
 wait
 run_block
 [ ! -e .holdfast-dev ]
+
+section 'Other systems' # .ci/systems checks its table
