@@ -96,8 +96,8 @@ impl Sender {
     }
 
     /// Queues calls in order, with nothing between them. If the loop has ended they are dropped, which answers them.
-    pub(crate) fn send_calls(&self, calls: Vec<Input>) {
-        self.enqueue(|queues| queues.calls.extend(calls)).ok();
+    pub(crate) fn send_calls(&self, calls: impl Iterator<Item = ClientCall>) -> Result<(), Ended> {
+        self.enqueue(|queues| queues.calls.extend(calls.map(|call| Input::Call(Box::new(call)))))
     }
 
     /// A rejected input is dropped outside the lock, because its caller may send again.

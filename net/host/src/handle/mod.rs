@@ -1,4 +1,7 @@
 //! Sends calls to the event loop of a group, whatever its state machine is.
+//!
+//! Every protocol takes the same path. Calls of all connections queue in one [`inbox`], and a step of the loop takes
+//! those that have arrived. Their outcomes return through an [`Outbox`], which is woken once, after that step.
 
 pub(crate) mod inbox;
 pub(crate) mod membership;
@@ -18,10 +21,10 @@ use inbox::{Input, Sender};
 use milestones::StageTimes;
 use reply::{Outbox, Reply};
 use state::State;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The limit of in-flight batched calls, in bytes. Further batches wait.
 const BATCH_BYTES: usize = 32 << 20;
@@ -164,7 +167,8 @@ impl Handle {
         within: Duration,
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Result<Outcome, Refusal> {
-        if is_write(&call) {
+        let is_write = is_write(&call);
+        if is_write {
             Wait::BeforeProposal.pass().await;
         }
         // A call above the whole budget would be `Busy` forever, and never reach the replica's own limit.
@@ -174,30 +178,30 @@ impl Handle {
             self.node_metrics.dropped("calls_full");
             return Err(Refusal::Busy);
         };
-        let (reply, outcome) = oneshot::channel();
-        let is_counted = is_write(&call).then(|| Arc::new(AtomicBool::new(false)));
-        let reply = Reply::new(reply).with_stage_times(steps).sharing_timeout(is_counted.clone());
-        let deadline = deadline(called, within);
+        let outbox = Arc::default();
+        let (reply, deadline) = (Reply::to(&outbox, 0, steps), deadline(called, within));
         let call = ClientCall { call, term, deadline, reply, called, is_batched: false, permit };
-        self.metrics.inbox_depth.fetch_add(1, Ordering::Relaxed);
-        self.inbox.send(Input::Call(Box::new(call))).map_err(|_| Refusal::Stopping)?;
-        if is_counted.is_some() {
+        self.enqueue([call].into_iter())?;
+        if is_write {
             Wait::BeforeOutcome.pass().await;
         }
-        Ok(match env::timeout(within.saturating_add(GRACE), outcome).await {
-            Ok(Ok(outcome @ (Outcome::Ready { .. } | Outcome::Confirmed { .. }))) => {
-                Wait::AfterBarrier.pass().await;
-                outcome
+        let outcomes = env::timeout(within.saturating_add(GRACE), outbox.take(Vec::new())).await;
+        let Some((_, outcome)) = outcomes.unwrap_or_default().pop() else {
+            if is_write && outbox.claim_timeout() {
+                self.count_timeout();
             }
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Outcome::Unknown(Refusal::Stopping),
-            Err(_) => {
-                if is_counted.is_some_and(|it| !it.swap(true, Ordering::Relaxed)) {
-                    self.count_timeout();
-                }
-                Outcome::Unknown(Refusal::Deadline)
-            }
-        })
+            return Ok(Outcome::Unknown(Refusal::Deadline));
+        };
+        if matches!(outcome, Outcome::Ready { .. } | Outcome::Confirmed { .. }) {
+            Wait::AfterBarrier.pass().await;
+        }
+        Ok(outcome)
+    }
+
+    /// Queues calls for the loop's next step. If the loop has ended they are dropped, which answers them.
+    fn enqueue(&self, calls: impl ExactSizeIterator<Item = ClientCall>) -> Result<(), Refusal> {
+        self.metrics.inbox_depth.fetch_add(calls.len() as u64, Ordering::Relaxed);
+        self.inbox.send_calls(calls).map_err(|_| Refusal::Stopping)
     }
 
     /// Submits calls that arrived at `called`, in order, as soon as there is room for all of them. `outbox` receives
@@ -215,17 +219,11 @@ impl Handle {
         };
         let calls = calls.into_iter().map(|NumberedCall { number, call, within, steps }| {
             let permit = permits.split(weight(&call)).expect("this is a part of the total");
-            let (reply, deadline) = (
-                Reply::to(Arc::clone(outbox), number).with_stage_times(steps),
-                deadline(called, within),
-            );
-            let call =
-                ClientCall { call, term: None, deadline, reply, called, is_batched: true, permit };
-            Input::Call(Box::new(call))
+            let (reply, deadline) = (Reply::to(outbox, number, steps), deadline(called, within));
+            ClientCall { call, term: None, deadline, reply, called, is_batched: true, permit }
         });
-        let calls: Vec<_> = calls.collect();
-        self.metrics.inbox_depth.fetch_add(calls.len() as u64, Ordering::Relaxed);
-        self.inbox.send_calls(calls);
+        // A loop that has ended must drop every reply, so they are all created first.
+        self.enqueue(calls.collect::<Vec<_>>().into_iter()).ok();
     }
 }
 

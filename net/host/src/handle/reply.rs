@@ -5,21 +5,27 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
-/// Collects the outcomes of one connection's calls, each with its call number.
+/// Collects the outcomes for one caller, each with its call number. The caller is a single call or a whole connection.
 #[derive(Debug, Default)]
 pub struct Outbox {
     outcomes: Mutex<Vec<(u64, Outcome)>>,
     arrived: Notify,
+    is_timeout_counted: AtomicBool,
 }
 
 impl Outbox {
-    /// Adds an outcome. Returns true if the outbox was empty, so the connection must be woken.
+    /// Adds an outcome. Returns true if the outbox was empty, so the caller must be woken.
     fn put(&self, call: u64, outcome: Outcome) -> bool {
         let mut outcomes = self.lock();
         outcomes.push((call, outcome));
         outcomes.len() == 1
+    }
+
+    /// True only once. Both a single call and the loop can see its timeout, and the first one counts it.
+    pub(super) fn claim_timeout(&self) -> bool {
+        !self.is_timeout_counted.swap(true, Ordering::Relaxed)
     }
 
     /// Wakes the task that waits for outcomes.
@@ -27,7 +33,7 @@ impl Outbox {
         self.arrived.notify_one();
     }
 
-    /// Adds an outcome that does not come from the replica, and wakes the connection.
+    /// Adds an outcome that does not come from the replica, and wakes the caller.
     pub fn send(&self, call: u64, outcome: Outcome) {
         if self.put(call, outcome) {
             self.wake();
@@ -56,51 +62,33 @@ impl Outbox {
     }
 }
 
-/// The recipient of an outcome.
-#[derive(Debug)]
-enum Caller {
-    One(oneshot::Sender<Outcome>),
-    /// A connection with many calls in flight.
-    Connection(Arc<Outbox>, u64),
-}
-
 /// Ensures that a call gets an outcome, even if it is dropped.
 ///
 /// Invariant: a call that is dropped before the replica takes it, for example with the inbox, is
 /// reported as not committed. A call that is dropped later has an unknown outcome.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    caller: Option<Caller>,
+    /// `None` once the outcome is delivered.
+    outbox: Option<Arc<Outbox>>,
+    number: u64,
     taken: bool,
     /// Receives the times of the write's stages, if the caller wants them.
     steps: Option<Arc<OnceLock<StageTimes>>>,
-    /// Shared with a caller that has its own timeout. The side that sets it counts the timeout.
-    is_counted: Option<Arc<AtomicBool>>,
 }
 
 impl Reply {
-    pub(crate) fn new(caller: oneshot::Sender<Outcome>) -> Self {
-        Self::of(Caller::One(caller))
+    /// Creates the reply to the call with this number.
+    pub(crate) fn to(
+        outbox: &Arc<Outbox>,
+        number: u64,
+        steps: Option<Arc<OnceLock<StageTimes>>>,
+    ) -> Self {
+        Self { outbox: Some(Arc::clone(outbox)), number, taken: false, steps }
     }
 
-    const fn of(caller: Caller) -> Self {
-        Self { caller: Some(caller), taken: false, steps: None, is_counted: None }
-    }
-
-    pub(crate) fn sharing_timeout(mut self, is_counted: Option<Arc<AtomicBool>>) -> Self {
-        self.is_counted = is_counted;
-        self
-    }
-
-    /// True unless the caller has already counted the timeout of this call.
+    /// See [`Outbox::claim_timeout`].
     pub(crate) fn claim_timeout(&self) -> bool {
-        self.is_counted.as_ref().is_none_or(|it| !it.swap(true, Ordering::Relaxed))
-    }
-
-    /// Sets the cell that receives the times of the write's stages.
-    pub(crate) fn with_stage_times(mut self, steps: Option<Arc<OnceLock<StageTimes>>>) -> Self {
-        self.steps = steps;
-        self
+        self.outbox.as_ref().is_some_and(|outbox| outbox.claim_timeout())
     }
 
     pub(crate) fn note(&self, times: StageTimes) {
@@ -109,14 +97,12 @@ impl Reply {
         }
     }
 
-    /// Creates the reply to a connection's call with this number.
-    pub(crate) fn to(outbox: Arc<Outbox>, call: u64) -> Self {
-        Self::of(Caller::Connection(outbox, call))
-    }
-
     /// Rejects the call. Returns false if the caller has left.
-    pub(crate) fn reject(mut self, why: Refusal) -> bool {
-        self.send(Outcome::NotCommitted(why))
+    pub(crate) fn reject(self, why: Refusal) -> bool {
+        let mut to_wake = Vec::new();
+        let is_waiting = self.respond(Outcome::NotCommitted(why), &mut to_wake);
+        to_wake.iter().for_each(|outbox| outbox.wake());
+        is_waiting
     }
 
     /// Marks the call as taken by the replica. Dropping it now reports an unknown outcome.
@@ -125,40 +111,24 @@ impl Reply {
         self
     }
 
-    /// Delivers the outcome. Returns false if the caller has left. A connection is added to
-    /// `to_wake` instead of being woken, so that a burst wakes it only once.
+    /// Delivers the outcome. Returns false if the caller has left. The outbox is added to `to_wake` instead of being
+    /// woken, so that no caller runs before the whole step has its outcomes.
     pub(crate) fn respond(mut self, outcome: Outcome, to_wake: &mut Vec<Arc<Outbox>>) -> bool {
-        match self.caller.take() {
-            Some(Caller::Connection(outbox, call)) => {
-                if outbox.put(call, outcome) {
-                    to_wake.push(outbox);
-                }
-                true
-            }
-            Some(Caller::One(caller)) => caller.send(outcome).is_ok(),
-            None => false,
+        let Some(outbox) = self.outbox.take().filter(|it| Arc::strong_count(it) > 1) else {
+            return false;
+        };
+        if outbox.put(self.number, outcome) {
+            to_wake.push(outbox);
         }
-    }
-
-    fn send(&mut self, outcome: Outcome) -> bool {
-        match self.caller.take() {
-            Some(Caller::Connection(outbox, call)) => {
-                outbox.send(call, outcome);
-                true
-            }
-            Some(Caller::One(caller)) => caller.send(outcome).is_ok(),
-            None => false,
-        }
+        true
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        // It does not matter if the caller has left.
-        self.send(match self.taken {
-            true => Outcome::Unknown(Refusal::Stopping),
-            false => Outcome::NotCommitted(Refusal::Stopping),
-        });
+        let Some(outbox) = &self.outbox else { return };
+        let outcome = if self.taken { Outcome::Unknown } else { Outcome::NotCommitted };
+        outbox.send(self.number, outcome(Refusal::Stopping));
     }
 }
 
@@ -169,20 +139,10 @@ mod tests {
     const NOT_COMMITTED: Outcome = Outcome::NotCommitted(Refusal::Stopping);
     const UNKNOWN: Outcome = Outcome::Unknown(Refusal::Stopping);
 
-    #[test]
-    fn dropped_call_is_unknown_only_after_it_was_taken() {
-        let (caller, mut outcome) = oneshot::channel();
-        drop(Reply::new(caller));
-        assert_eq!(outcome.try_recv(), Ok(NOT_COMMITTED));
-        let (caller, mut outcome) = oneshot::channel();
-        drop(Reply::new(caller).taken());
-        assert_eq!(outcome.try_recv(), Ok(UNKNOWN), "the replica has taken it");
-    }
-
     #[tokio::test]
     async fn a_connection_is_woken_once_and_finds_every_outcome() {
         let outbox = Arc::new(Outbox::default());
-        let reply = |call| Reply::to(Arc::clone(&outbox), call);
+        let reply = |call| Reply::to(&outbox, call, None);
         let mut to_wake = Vec::new();
         for call in [1, 2] {
             let outcome = Outcome::NotCommitted(Refusal::Busy);

@@ -102,7 +102,7 @@ pub(crate) struct Runner<M: StateMachine> {
     /// The inputs of the next step.
     burst: Vec<ReplicaInput<RealLog, M>>,
     effects: Vec<ReplicaEffect<RealLog, M>>,
-    /// Connections that have new outcomes and have not been woken yet.
+    /// Callers that have new outcomes and have not been woken yet.
     to_wake: Vec<Arc<Outbox>>,
     /// Member names for log lines.
     names: Membership,
@@ -346,7 +346,7 @@ impl<M: StateMachine> Runner<M> {
             }
         }
         self.effects = effects;
-        self.to_wake.drain(..).for_each(|connection| connection.wake());
+        self.to_wake.drain(..).for_each(|outbox| outbox.wake());
     }
 
     fn complete(&mut self, ticket: Ticket, outcome: Outcome) {
@@ -371,7 +371,7 @@ impl<M: StateMachine> Runner<M> {
             outcome,
             Outcome::Unknown(Refusal::Deadline) | Outcome::NotCommitted(Refusal::Deadline)
         );
-        if waiting.is_write && timed_out && waiting.reply.claim_timeout() {
+        if waiting.is_write && timed_out && (waiting.is_batched || waiting.reply.claim_timeout()) {
             self.handle.count_timeout();
         }
         if let Outcome::Committed { at, .. } = &outcome {

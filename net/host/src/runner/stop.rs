@@ -122,6 +122,8 @@ impl<M: StateMachine> Runner<M> {
             divergence = difference.map(|it| it.evidence(&status.membership));
             self.handle.state.update(|p| (p.phase, p.replica) = (Phase::Stopping, Some(status)));
         }
+        // A panic can interrupt a step that has delivered outcomes.
+        self.to_wake.iter().for_each(|outbox| outbox.wake());
         drop(inbox);
         self.handle.state.update(|p| p.phase = Phase::Stopping);
         let Self { lanes, scrubber, stopped: reason, rolled_back, .. } = self;
