@@ -22,7 +22,8 @@ const BYTES_PER_ROW: usize = 512;
 /// With more rows than this, a restart would read a page for nearly every entry that it replays. Few changes would share
 /// a page anyway, so the overlay is smaller than that of a small state.
 const SCALED_ROWS_MAX: u64 = 1 << 21;
-/// A state with few rows gains nothing from collecting more changes than this, which are mostly history.
+/// Each checkpoint of a state with few rows rewrites most of its pages. It therefore collects at least this many bytes of
+/// changes, although they are mostly history, and more if the memory budget allows.
 const CHECKPOINT_MIN: usize = 16 << 20;
 /// A checkpoint waits for at most this many entries, which a restart must replay.
 const REPLAY_ENTRIES: u64 = 750_000;
@@ -69,9 +70,10 @@ impl Limits {
             max,
             is_scaled: max > small,
             throttle: max / 8 * 7,
-            checkpoint: max.min(wanted.max(CHECKPOINT_MIN)) / 4 * 3,
+            checkpoint: max.min(wanted.max(CHECKPOINT_MIN).max(shares.unit / 2)) / 4 * 3,
             removals: small / 4096,
-            slice: max / STEPS,
+            // Each step is a transaction, which costs far more than a few adjacent rows.
+            slice: max.max(small) / STEPS,
             index: shares.index,
             unindexed: shares.unit >> 16,
             cached: if wanted > shares.unit / 4 { shares.rows } else { 0 },
@@ -84,7 +86,7 @@ impl Limits {
     pub(crate) fn replacing(self, old: Self, backlog: usize) -> Self {
         let max = self.max.max(old.max.min(backlog + backlog / 4));
         let cached = self.cached.max(old.cached);
-        Self { max, throttle: max / 8 * 7, slice: max / STEPS, cached, ..self }
+        Self { max, throttle: max / 8 * 7, slice: self.slice.max(max / STEPS), cached, ..self }
     }
 
     /// True if a checkpoint with `frozen` bytes left must not pause, now that `active` bytes have changed since it began.
@@ -179,7 +181,8 @@ mod tests {
             let it = limits(rows);
             [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
         });
-        assert_eq!(sizes, [[12, 48, 0], [73, 97, 1024], [192, 256, 1024], [6, 8, 1024]]);
+        assert_eq!(sizes, [[24, 48, 0], [73, 97, 1024], [192, 256, 1024], [6, 8, 1024]]);
+        assert_eq!(limits(10_000_000).replacing(limits(0), 0).slice, limits(0).slice);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
         assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);
