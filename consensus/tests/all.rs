@@ -4,7 +4,6 @@
 mod comparison_cases;
 mod confirm_cases;
 mod corruption_cases;
-mod marks;
 mod memory_conforms;
 mod own_machine;
 mod paper;

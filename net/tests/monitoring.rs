@@ -47,61 +47,6 @@ fn put_once(port: u16, key: &str) -> (u16, String) {
     http_with(port, "PUT", &format!("/v1/kv/{key}"), &[&header], b"v")
 }
 
-/// The non-test source code below a directory.
-fn sources(dir: &Path) -> String {
-    let text = |entry: std::io::Result<std::fs::DirEntry>| {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            return sources(&path);
-        }
-        let text = std::fs::read_to_string(&path).expect("a text file");
-        text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned()
-    };
-    std::fs::read_dir(dir).expect("a directory").map(text).collect()
-}
-
-#[test]
-fn every_counter_that_the_code_increments_starts_at_zero() {
-    let text = holdfast_net::metrics::Metrics::default().render();
-    let fresh = samples(&text);
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let code = [
-        ".",
-        "../host/src",
-        "../node/src",
-        "../service/src",
-        "../server/src",
-        "../../consensus/src",
-    ]
-    .map(|dir| sources(&src.join(dir)))
-    .concat();
-    let function = |name: &str| {
-        let body = code.split_once(name).expect("the function exists").1;
-        body.split_once("\n\n").expect("it ends").0
-    };
-    let mut checked = 0;
-    for (code, call, series) in [
-        (code.as_str(), "metrics.event(\"", "holdfast_events_total{kind"),
-        (code.as_str(), ".dropped(\"", "holdfast_dropped_total{reason"),
-        (code.as_str(), ".drop_with(\"", "holdfast_dropped_total{reason"),
-        (code.as_str(), ".mark(\"", "holdfast_marks_total{mark"),
-        (function("fn kind(event: &Event)"), "=> \"", "holdfast_events_total{kind"),
-        (
-            function("pub fn reason(&self) -> Option<&'static"),
-            "=> \"",
-            "holdfast_peer_rejected_total{reason",
-        ),
-    ] {
-        for rest in code.split(call).skip(1) {
-            let value = rest.split('"').next().expect("a literal");
-            let series = format!("{series}=\"{value}\"}}");
-            assert_eq!(fresh.get(&series), Some(&0), "add {series} to metrics/labels.rs");
-            checked += 1;
-        }
-    }
-    assert!(checked > 100, "{checked}");
-}
-
 #[test]
 fn no_counter_appears_late_and_a_dead_member_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -28,6 +28,7 @@ use super::deferred::DeferredReply;
 use super::role::{Candidate, Follower, PreCandidate, Role, Transition};
 use super::shared::Shared;
 use crate::event::Event;
+use crate::marks::{Dropped, Mark};
 use crate::message::Message;
 use crate::quorum::{self, Verdict};
 use crate::types::{HardState, LogId, MemberId, Micros, Term};
@@ -371,7 +372,7 @@ impl Core {
         let up_to_date = shared.log.last() >= last;
         let from_leader = matches!(self.role, Role::Follower(_)) && shared.leader == Some(from);
         if !from_leader || !up_to_date || within == 0 || !shared.can_campaign() {
-            shared.drop_with("timeout-now");
+            shared.drop_with(Dropped::TimeoutNow);
             return;
         }
         // `within` is not checked again. However long the vote takes to become durable, the
@@ -439,7 +440,7 @@ impl Core {
             .take()
             .filter(|deferred| shared.leader_seen_at <= Some(deferred.at));
         shared.leader_seen_at = None;
-        shared.mark("peer-reset-of-leader");
+        shared.mark(Mark::PeerResetOfLeader);
         // All followers see the reset at the same time, so they take turns to avoid a split vote.
         follower.deadline =
             follower.deadline.min(shared.now + shared.campaign_delay(&[Some(peer)]));

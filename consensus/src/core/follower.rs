@@ -27,6 +27,7 @@ use super::shared::Shared;
 use crate::entries::Entries;
 use crate::event::Cut;
 use crate::fault::StopReason;
+use crate::marks::Dropped;
 use crate::message::{Conflict, Message};
 use crate::traits::Contact;
 use crate::types::{Body, Index, LogId, MemberId, Term};
@@ -82,7 +83,7 @@ impl Core {
     /// higher term or rejected an older one.
     pub(crate) fn on_append(&mut self, from: MemberId, append: Append<'_>) {
         if !append.is_well_formed(self.shared.term()) {
-            self.shared.drop_with("malformed-append");
+            self.shared.drop_with(Dropped::MalformedAppend);
             return;
         }
         let new_leader = self.shared.leader != Some(from);
@@ -263,13 +264,13 @@ impl Shared {
         if self.disk.poisoned() {
             // A write has failed, and the log accepts no other until it is reopened. Entries must
             // not pile up in memory meanwhile.
-            self.drop_with("append-while-poisoned");
+            self.drop_with(Dropped::AppendWhilePoisoned);
             return true;
         }
         if self.disk_full && entries.iter().any(|e| matches!(e.body, Body::Command(_))) {
             // Writes complete in order, so a command that does not fit would block the next vote.
             // Other entries are accepted, because they may use the log's reserved space.
-            self.drop_with("append-without-space");
+            self.drop_with(Dropped::AppendWithoutSpace);
             return true;
         }
         false
@@ -285,7 +286,7 @@ impl Shared {
         let unwritable = self.disk.poisoned() || self.disk_full;
         let dropped = unwritable && !append.entries.is_empty() && !new_leader;
         if dropped {
-            self.drop_with("append-while-nothing-is-taken");
+            self.drop_with(Dropped::AppendWhileNothingIsTaken);
         }
         dropped
     }

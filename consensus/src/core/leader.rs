@@ -31,6 +31,7 @@ use crate::entries::Entries;
 use crate::event::{Event, StepDown};
 use crate::fault::Refusal;
 use crate::io::Effect;
+use crate::marks::Mark;
 use crate::quorum;
 use crate::types::{Body, Entry, Index, LogId, MemberId, Micros, Ticket};
 use bytes::Bytes;
@@ -473,7 +474,7 @@ impl Core {
     pub(crate) fn step_down_and_transfer(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         leader.send_timeout_now_to_best(&mut self.shared);
-        self.shared.mark("entries-do-not-get-through");
+        self.shared.mark(Mark::EntriesDoNotGetThrough);
         self.step_down(StepDown::LostQuorum);
         if let Role::Follower(follower) = &mut self.role {
             follower.deadline =

@@ -109,6 +109,7 @@ use crate::entries::Entries;
 use crate::event::{Event, RoleKind};
 use crate::fault::{Refusal, StopReason};
 use crate::io::{CoreConfig, Effect, Input};
+use crate::marks::Dropped;
 use crate::message::{LENT, Message};
 use crate::traits::Contact;
 use crate::types::{HardState, Index, LogId, MemberId, Membership, Micros, Recovered, Term};
@@ -276,7 +277,7 @@ impl Core {
                 }
             }
             Input::ReadIndex { ticket, .. } => self.shared.reject(ticket, why()),
-            Input::Message { .. } => self.shared.drop_with("message-while-held"),
+            Input::Message { .. } => self.shared.drop_with(Dropped::MessageWhileHeld),
             _ => {}
         }
     }
@@ -291,7 +292,7 @@ impl Core {
     pub(crate) fn on_compacted(&mut self, first: Index) {
         let shared = &mut self.shared;
         if first.prev() > shared.commit() {
-            return shared.drop_with("compacted-above-commit");
+            return shared.drop_with(Dropped::CompactedAboveCommit);
         }
         shared.log.compact(first);
     }
@@ -300,7 +301,7 @@ impl Core {
     /// (Raft 5.1), except in pre-votes and in vote requests that leader stickiness rejects.
     fn on_message(&mut self, from: MemberId, message: &Message) {
         if !message.numbers_in_range() {
-            return self.shared.drop_with("number-out-of-range");
+            return self.shared.drop_with(Dropped::NumberOutOfRange);
         }
         self.shared.record_sender(from);
         match *message {
@@ -353,7 +354,7 @@ impl Core {
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Confirm { .. }
-            | Message::ConfirmReply { .. } => self.shared.drop_with("not-for-the-core"),
+            | Message::ConfirmReply { .. } => self.shared.drop_with(Dropped::NotForTheCore),
         }
     }
 

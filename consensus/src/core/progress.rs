@@ -7,6 +7,7 @@ use super::catch_up::CatchUp;
 use super::shared::Shared;
 use crate::entries::Entries;
 use crate::io::Effect;
+use crate::marks::Mark;
 use crate::message::{Conflict, Message, SendLane};
 use crate::types::{FetchId, Index, LogId, MemberId, Micros, TransferId};
 use std::collections::VecDeque;
@@ -350,7 +351,7 @@ impl Progress {
             (ProgressState::Replicate, Some(prev)) if matches_log && starts_at_next => {
                 self.send_entries(to, prev, entries.clone(), cx);
             }
-            _ => cx.shared.mark("fetched-too-late"),
+            _ => cx.shared.mark(Mark::FetchedTooLate),
         }
         true
     }
@@ -365,7 +366,7 @@ impl Progress {
         let base = shared.log.base().index;
         let Some(meta) = shared.log.snapshot().filter(|m| m.last.index >= base).cloned() else {
             self.retry_at = shared.now + shared.config.heartbeat;
-            shared.mark("no-snapshot-to-offer");
+            shared.mark(Mark::NoSnapshotToOffer);
             return;
         };
         shared.last_transfer_id = shared.last_transfer_id.next();
@@ -485,7 +486,7 @@ impl Progress {
     ) {
         let stale = reply_round < self.min_round || conflict.prev.index <= self.matched.index;
         if stale || matches!(self.state, ProgressState::Snapshot { .. }) {
-            shared.mark("stale-rejection");
+            shared.mark(Mark::StaleRejection);
             return;
         }
         if self.overtaking.contains(&reply_round) {

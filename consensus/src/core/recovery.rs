@@ -12,6 +12,7 @@ use crate::damage::CorruptEntry;
 use crate::event::{Cut, Event, StepDown};
 use crate::fault::{NEVER_OLDER, REPLACEMENT, StopReason};
 use crate::io::Effect;
+use crate::marks::Dropped;
 use crate::types::{HardState, LogId, Recovered, Seq};
 
 impl Core {
@@ -22,7 +23,7 @@ impl Core {
         if shared.disk.poisoned() {
             // After a failed sync, a later one may succeed without the lost bytes. Only reopening
             // the log shows what is durable.
-            return shared.drop_with("completion-of-a-poisoned-log");
+            return shared.drop_with(Dropped::CompletionOfAPoisonedLog);
         }
         let old = shared.durable();
         shared.disk.completed(through, shared.now);
@@ -66,7 +67,7 @@ impl Core {
     /// disk, it is restored in memory.
     pub(crate) fn on_no_space(&mut self, disk: &Recovered) {
         if self.shared.disk.poisoned() {
-            return self.shared.drop_with("no-space-while-poisoned");
+            return self.shared.drop_with(Dropped::NoSpaceWhilePoisoned);
         }
         self.shared.disk.failed(self.shared.disk.done().next());
         self.shared.repair.forget_write();
@@ -103,7 +104,7 @@ impl Core {
     ) {
         let shared = &mut self.shared;
         if !shared.disk.poisoned() {
-            return shared.drop_with("reopened-without-a-fault");
+            return shared.drop_with(Dropped::ReopenedWithoutAFault);
         }
         let durable = shared.disk.durable();
         let rolled_back = last.index < durable.index || hard.term < shared.disk.hard().term;

@@ -23,6 +23,7 @@ use crate::damage::{CorruptEntry, Identity, corrupt_at};
 use crate::event::{Event, StepDown};
 use crate::fault::StopReason;
 use crate::io::Effect;
+use crate::marks::{Dropped, Mark};
 use crate::message::{Message, REPAIR_WANTS_MAX};
 use crate::types::{Entry, Index, LogId, MemberId, Micros, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -257,7 +258,7 @@ impl Core {
         let current = request_id == shared.repair.request_id
             && shared.repair.pending.as_ref().is_some_and(|pending| pending.to == from);
         let Some(pending) = shared.repair.pending.take_if(|_| current) else {
-            return shared.drop_with("repair-not-asked-for");
+            return shared.drop_with(Dropped::RepairNotAskedFor);
         };
         let mut accepted: Vec<Entry> = Vec::new();
         for entry in entries {
@@ -271,7 +272,7 @@ impl Core {
             } else {
                 // If the leader's entry does not fit, this log diverges from the leader's. Normal
                 // replication will replace the divergent suffix.
-                shared.mark("repair-does-not-fit");
+                shared.mark(Mark::RepairDoesNotFit);
             }
         }
         let busy = shared.disk.poisoned() || !shared.repair.writing.is_empty();

@@ -9,6 +9,7 @@ use super::shared::Shared;
 use crate::entries::Entries;
 use crate::fault::LogFault;
 use crate::io::Effect;
+use crate::marks::Dropped;
 use crate::message::Conflict;
 use crate::types::{FetchId, LogId, MemberId, Micros, TransferId};
 
@@ -28,7 +29,7 @@ impl Core {
         let Role::Leader(leader) = &mut self.role else { return };
         let round_was_sent = round <= leader.round;
         let Some(peer) = leader.peers.get_mut(&from).filter(|_| round_was_sent) else {
-            return shared.drop_with("answer-from-nobody");
+            return shared.drop_with(Dropped::AnswerFromNobody);
         };
         peer.on_reply(round, low_disk, shared.now);
         peer.lease_until =
@@ -39,7 +40,7 @@ impl Core {
                 let last = shared.log.last();
                 let term_differs = shared.log.term_at(id.index).is_some_and(|term| term != id.term);
                 if id.index > last.index || term_differs {
-                    return shared.drop_with("answer-about-another-log");
+                    return shared.drop_with(Dropped::AnswerAboutAnotherLog);
                 }
                 if let Some(transfer) = peer.on_match(id, round, shared) {
                     shared.effects.push(Effect::StopShip { transfer });
@@ -56,7 +57,7 @@ impl Core {
         if let Err(fault) = &result
             && !matches!(fault, LogFault::Compacted { .. })
         {
-            shared.drop_with("fetch-failed");
+            shared.drop_with(Dropped::FetchFailed);
         }
         let entries = result.as_ref().ok();
         for (to, peer) in &mut leader.peers {

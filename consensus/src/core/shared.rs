@@ -13,6 +13,7 @@ use crate::entries::Entries;
 use crate::event::{Cut, Event};
 use crate::fault::{Refusal, StopReason};
 use crate::io::{CoreConfig, Effect};
+use crate::marks::{Dropped, Mark};
 use crate::message::{Message, SendLane};
 use crate::rng::SplitMix64;
 use crate::traits::Contact;
@@ -259,13 +260,13 @@ impl Shared {
     }
 
     /// Reports that a rare branch was taken, as a coverage point for the simulator.
-    pub(crate) fn mark(&mut self, mark: &'static str) {
-        self.observe(Event::Mark(mark));
+    pub(crate) fn mark(&mut self, mark: Mark) {
+        self.observe(Event::Mark(mark.label()));
     }
 
     /// Reports why an input was ignored.
-    pub(crate) fn drop_with(&mut self, reason: &'static str) {
-        self.observe(Event::Dropped { reason });
+    pub(crate) fn drop_with(&mut self, reason: Dropped) {
+        self.observe(Event::Dropped { reason: reason.label() });
     }
 
     /// Sends a message now, ahead of bulk data such as entries and snapshots.
@@ -339,7 +340,7 @@ impl Shared {
                 let stored = if durable.index < matched.index { durable } else { matched };
                 let acked = self.limit_by_lease_grants(stored);
                 if acked != stored {
-                    self.mark("acknowledgement-kept-back");
+                    self.mark(Mark::AcknowledgementKeptBack);
                     self.deferred.block_ack(DeferredReply::Ack { to, term, round, matched });
                 }
                 let promise = self.lease_grants.grant(term, self.now);

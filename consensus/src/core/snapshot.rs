@@ -9,6 +9,7 @@ use super::shared::{IncomingSnapshot, Shared};
 use crate::event::{Cut, Event};
 use crate::fault::StopReason;
 use crate::io::Effect;
+use crate::marks::{Dropped, Mark};
 use crate::message::{LENT, Message, TransferState};
 use crate::types::{LogId, MemberId, SnapshotMeta, Term, TransferId};
 
@@ -33,7 +34,7 @@ impl Core {
             .as_ref()
             .is_some_and(|e| e.from == from && e.term == term && e.transfer > transfer);
         if superseded {
-            return shared.drop_with("old-snapshot-offer");
+            return shared.drop_with(Dropped::OldSnapshotOffer);
         }
         // A repeated offer is passed on too, so that the driver replies with the offset to resume
         // from.
@@ -77,7 +78,7 @@ impl Core {
         self.shared.incoming_snapshot = None;
         let is_leader = matches!(self.role, Role::Leader(_));
         if is_leader || !self.shared.wants_snapshot(meta.last) {
-            self.shared.mark("snapshot-overtaken");
+            self.shared.mark(Mark::SnapshotOvertaken);
             self.shared.log.record_snapshot(meta);
             return;
         }

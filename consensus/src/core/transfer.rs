@@ -9,6 +9,7 @@ use super::leader::Leader;
 use super::progress::Progress;
 use super::role::Role;
 use super::shared::Shared;
+use crate::marks::{Dropped, Mark};
 use crate::message::Message;
 use crate::types::{LogId, MemberId, Micros};
 
@@ -82,7 +83,7 @@ impl Leader {
         let transfer = Transfer::new(to, shared);
         self.transfer_retry_at = transfer.deadline + shared.config.election_max;
         self.transfer = Some(transfer);
-        shared.mark("handing-over-for-want-of-space");
+        shared.mark(Mark::HandingOverForWantOfSpace);
     }
 
     /// Like [`Leader::successor`], but prefers a target that was already sent TimeoutNow. Two
@@ -127,7 +128,7 @@ impl Leader {
     pub(crate) fn expire_transfer(&mut self, shared: &mut Shared) {
         if self.transfer.as_ref().is_some_and(|t| shared.now >= t.deadline) {
             self.transfer = None;
-            shared.mark("transfer-expired");
+            shared.mark(Mark::TransferExpired);
         }
     }
 }
@@ -158,12 +159,12 @@ impl Core {
     pub(crate) fn on_transfer(&mut self, to: MemberId) {
         let shared = &mut self.shared;
         let Role::Leader(leader) = &mut self.role else {
-            return shared.drop_with("transfer-by-follower");
+            return shared.drop_with(Dropped::TransferByFollower);
         };
         let (_, membership) = shared.log.membership();
         let may_lead = to != shared.config.member && membership.voters.contains(&to);
         if !may_lead || leader.transfer.is_some() {
-            return shared.drop_with("transfer-target");
+            return shared.drop_with(Dropped::TransferTarget);
         }
         leader.transfer = Some(Transfer::new(to, shared));
     }

@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{ApplyDone, ApplyJob, Job};
+use crate::marks::Mark;
 use crate::traits::{Applied, DiskPlan, LogStore, StateMachine};
 use crate::types::{Index, Micros};
 
@@ -325,7 +326,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     pub(super) fn on_apply_done(&mut self, result: Result<ApplyDone<M>, StoreFault>) {
-        let Some(kind) = self.apply.in_flight.take() else { return self.mark("unexpected-apply") };
+        let Some(kind) = self.apply.in_flight.take() else {
+            return self.mark(Mark::UnexpectedApply);
+        };
         match result {
             Ok(done) => self.on_applied(kind, done),
             Err(fault) => self.on_store_fault(kind, fault),
@@ -459,7 +462,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let compacted = matches!(fault, StoreFault::Log(_)) && next < self.core.first();
         if compacted {
             // The log was reset before the job read it. The snapshot covers these entries.
-            return self.mark("apply-overtaken-by-reset");
+            return self.mark(Mark::ApplyOvertakenByReset);
         }
         if let StoreFault::Log(fault) = &fault
             && self.report_corruption(fault)

@@ -18,6 +18,7 @@
 use super::Replica;
 use crate::comparison::{Compared, Difference, DigestReport, Finding, StateAt, judge};
 use crate::fault::{REPLACEMENT, StopReason};
+use crate::marks::Mark;
 use crate::message::SendLane;
 use crate::traits::{Applied, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Membership, Micros};
@@ -236,7 +237,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 let why = difference.evidence(voters);
                 self.comparison.result.dispute = None;
                 self.comparison.result.contradiction = Some(difference);
-                self.mark("unexpected-state");
+                self.mark(Mark::UnexpectedState);
                 self.stop(StopReason::NeedsOperator(format!(
                     "{why}. Keep its directory and rebuild its state from the snapshot and \
                      log. {REPLACEMENT}"
@@ -261,7 +262,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             comparison.result.odd = diverged;
         }
         if newly_diverged {
-            self.mark("unexpected-state-elsewhere");
+            self.mark(Mark::UnexpectedStateElsewhere);
         }
     }
 
@@ -272,7 +273,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if previous.is_none() {
             self.comparison.next_at = Some(self.now);
             self.comparison.attempts = 0;
-            self.mark("unexpected-dispute");
+            self.mark(Mark::UnexpectedDispute);
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::event::RoleKind;
 use crate::fault::Refusal;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
+use crate::marks::{Dropped, Mark};
 use crate::message::{
     CONFIRM_ANSWER_MAX, CONFIRM_QUESTION_MAX, Confirmation, Message, Outcome, SendLane,
 };
@@ -203,7 +204,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Makes the query wait until the local state machine has applied the read index.
     pub(super) fn on_leadership_confirmed(&mut self, id: u64, query: Query, index: Index) {
         let QueryStep::ConfirmingLeadership { term } = query.step else {
-            return self.mark("unexpected-proof");
+            return self.mark(Mark::UnexpectedProof);
         };
         self.calls.set_state(id, query.with_step(QueryStep::Applying { term, index }));
         self.advance_apply_waiters();
@@ -250,7 +251,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Handles the answers that a job has read from the state machine.
     pub(super) fn on_answers(&mut self, done: SideDone<L, M>) {
         self.answer_lane = AnswerLane(false);
-        let SideDone::Answered(answers) = done else { return self.mark("unexpected-answers") };
+        let SideDone::Answered(answers) = done else { return self.mark(Mark::UnexpectedAnswers) };
         for (id, answer) in answers {
             // The query may have timed out during the job.
             let Some(query) = self.query(id) else { continue };
@@ -272,7 +273,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Handles a loss of leadership before the query was answered. A local query is retried. A
     /// peer's query is rejected, so that the peer retries at the new leader.
     fn on_query_lost_leadership(&mut self, id: u64, query: &Query) {
-        self.mark("confirm-lost-leadership");
+        self.mark(Mark::ConfirmLostLeadership);
         match self.calls.get(id).map(|waiter| waiter.origin) {
             Some(Origin::Local(_)) => {
                 self.calls.set_state(id, CallState::Confirm(query.restarted()));
@@ -307,12 +308,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     ) {
         let id = ticket.0;
         let Some(query) = self.query_sent_to(id, from) else {
-            return self.dropped("confirm-reply");
+            return self.dropped(Dropped::ConfirmReply);
         };
         match result {
-            Ok(confirmation) if confirmation.leader != from => self.dropped("confirm-reply"),
+            Ok(confirmation) if confirmation.leader != from => self.dropped(Dropped::ConfirmReply),
             Ok(confirmation) if self.is_outdated(confirmation.term) => {
-                self.dropped("confirm-reply-of-an-older-term");
+                self.dropped(Dropped::ConfirmReplyOfAnOlderTerm);
                 self.calls.set_state(id, CallState::Confirm(query.restarted()));
                 self.schedule_call_retry();
             }

@@ -8,6 +8,7 @@ use super::Replica;
 use super::calls::{CallState, Origin, ticket};
 use crate::event::RoleKind;
 use crate::fault::Refusal;
+use crate::marks::{Dropped, Mark};
 use crate::message::{Message, Outcome, SendLane};
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{Index, LogId, MemberId, Term, Ticket};
@@ -83,7 +84,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         within: u64,
     ) {
         if !self.seen.insert(from, ticket) {
-            return self.dropped("repeated-forward");
+            return self.dropped(Dropped::RepeatedForward);
         }
         // Invariant: a command forwarded to the leader of a term enters the log in that term or
         // never. `resolve_forwarded` relies on this.
@@ -123,7 +124,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let id = ticket.0;
         let command = match self.calls.get(id).map(|w| &w.state) {
             Some(CallState::Forwarded { to, command, .. }) if *to == from => command.clone(),
-            _ => return self.dropped("forward-reply"),
+            _ => return self.dropped(Dropped::ForwardReply),
         };
         match outcome {
             Outcome::Committed { at, result } => self.complete_after_apply(id, at, result),
@@ -139,7 +140,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             Outcome::NotCommitted(why) => self.complete(id, Outcome::NotCommitted(why)),
             Outcome::Unknown(why) => self.complete(id, Outcome::Unknown(why)),
-            Outcome::Ready { .. } | Outcome::Confirmed(_) => self.dropped("forward-reply"),
+            Outcome::Ready { .. } | Outcome::Confirmed(_) => self.dropped(Dropped::ForwardReply),
         }
     }
 
@@ -168,7 +169,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let term = self.apply.applied.last.term;
         for (id, command) in self.calls.forwarded_before(term) {
             if let Some(id) = self.calls.set_state(id, CallState::AwaitsLeader(command)) {
-                self.mark("forwarded-again");
+                self.mark(Mark::ForwardedAgain);
                 self.route(id);
             }
         }
@@ -185,7 +186,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let id = ticket.0;
         match self.calls.get(id).map(|w| &w.state) {
             Some(CallState::ReadForwarded { to, .. }) if *to == from => {}
-            _ => return self.dropped("read-index-reply"),
+            _ => return self.dropped(Dropped::ReadIndexReply),
         }
         match result {
             Ok(index) => {

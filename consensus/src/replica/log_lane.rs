@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::fault::{LogFault, StopReason, StoreFault};
 use crate::io::{Input, Persist};
 use crate::job::{Job, Lane, LogDone, LogJob, LogResult, SideDone, SideJob};
+use crate::marks::Mark;
 use crate::traits::{LogStore, SpareWork, StateMachine};
 use crate::types::{Entry, Index, LogId, Micros, Recovered, Seq, SnapshotMeta};
 use std::collections::VecDeque;
@@ -339,7 +340,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Err(LogFault::Refused(_)) if matches!(job_kind, Some(JobKind::Repair)) => {
                 // The replacements do not match the log's own records. The log wrote nothing and
                 // remains usable.
-                self.mark("repair-refused-by-the-log");
+                self.mark(Mark::RepairRefusedByTheLog);
                 self.feed(Input::Repaired { filled: Vec::new() });
             }
             // The log on disk is no longer the one that was open. A retry cannot change that.
@@ -418,7 +419,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     fn on_log_full(&mut self, blocked: BlockedWrite<L>, detail: String, log: Box<Recovered>) {
         if self.log.full.is_none() {
             self.log.full = Some(detail);
-            self.mark("write-waits-for-space");
+            self.mark(Mark::WriteWaitsForSpace);
         }
         let LogJob::Persist(batches) = &blocked.job else {
             self.log.blocked = Some(blocked);
@@ -481,7 +482,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn on_spare_done(&mut self, done: SideDone<L, M>) {
         let generation = self.log.spare_in_flight.take();
         if generation != Some(self.log.generation) {
-            return self.mark("spare-of-an-older-log");
+            return self.mark(Mark::SpareOfAnOlderLog);
         }
         match done {
             SideDone::Spare(spare, true) => self.log.ready_spare = Some(spare),
@@ -491,12 +492,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 // spare.
                 self.log.spare_retry_at = Some(self.now + SPARE_RETRY);
                 if matches!(fault, StoreFault::Log(LogFault::Full { .. })) {
-                    self.mark("spare-without-space");
+                    self.mark(Mark::SpareWithoutSpace);
                 } else {
-                    self.mark("spare-failed");
+                    self.mark(Mark::SpareFailed);
                 }
             }
-            _ => self.mark("unexpected-spare"),
+            _ => self.mark(Mark::UnexpectedSpare),
         }
     }
 

@@ -47,6 +47,7 @@ use crate::event::{Event, RoleKind};
 use crate::fault::StopReason;
 use crate::io::{CoreConfig, Effect, Input};
 use crate::job::{Done, Job, Lane, SideDone, SideJob};
+use crate::marks::{Dropped, Mark};
 use crate::message::{Message, Outcome, SendLane};
 use crate::traits::{Applied, Contact, LogStore, StateMachine};
 use crate::types::{
@@ -475,12 +476,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// Records a coverage point for the simulator.
-    fn mark(&mut self, mark: &'static str) {
-        self.observe(Event::Mark(mark));
+    fn mark(&mut self, mark: Mark) {
+        self.observe(Event::Mark(mark.label()));
     }
 
-    fn dropped(&mut self, reason: &'static str) {
-        self.observe(Event::Dropped { reason });
+    fn dropped(&mut self, reason: Dropped) {
+        self.observe(Event::Dropped { reason: reason.label() });
     }
 
     /// Completes all pending calls and stops the replica permanently.
@@ -638,7 +639,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Done::Side(Lane::Fetch(peer), done) => self.on_fetch_done(peer, done),
             Done::Side(Lane::Answer, done) => self.on_answers(done),
             Done::Side(Lane::Repair, done) => self.on_repair_read(done),
-            Done::Side(Lane::Log | Lane::Apply, _) => self.mark("unexpected-side-job"),
+            Done::Side(Lane::Log | Lane::Apply, _) => self.mark(Mark::UnexpectedSideJob),
         }
     }
 
@@ -676,7 +677,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 }
                 self.feed(Input::Fetched { fetch, entries });
             }
-            _ => self.mark("unexpected-fetch"),
+            _ => self.mark(Mark::UnexpectedFetch),
         }
         self.run_fetch(peer);
     }

@@ -16,6 +16,7 @@ use crate::event::{Event, RoleKind};
 use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob, SnapWriter};
+use crate::marks::{Dropped, Mark};
 use crate::message::{LENT, Message, SendLane, TransferState};
 use crate::reconcile::Mismatch;
 use crate::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, StateMachine};
@@ -168,7 +169,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         chunk: Bytes,
     ) {
         let now = self.now;
-        let Some(receiving) = &mut self.receiving else { return self.dropped("snapshot-chunk") };
+        let Some(receiving) = &mut self.receiving else {
+            return self.dropped(Dropped::SnapshotChunk);
+        };
         let is_current =
             (receiving.from, receiving.term, receiving.transfer) == (from, term, transfer);
         let end = offset.checked_add(chunk.len() as u64);
@@ -176,12 +179,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && chunk.len() <= SNAPSHOT_CHUNK_MAX
             && end.is_some_and(|end| end <= receiving.meta.bytes);
         if !is_current || !fits {
-            return self.dropped("snapshot-chunk");
+            return self.dropped(Dropped::SnapshotChunk);
         }
         receiving.last_contact = now;
         let expected = receiving.accepted.max(receiving.offset);
         if offset != expected || offset - receiving.offset > WINDOW_BYTES {
-            self.dropped("snapshot-chunk");
+            self.dropped(Dropped::SnapshotChunk);
             return self.repeat_offset();
         }
         receiving.accepted = offset + chunk.len() as u64;
@@ -198,7 +201,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Aborts a transfer that has timed out, and starts the next job of the receive lane.
     pub(super) fn pump_receiving(&mut self) {
         if self.receive_deadline().is_some_and(|at| at <= self.now) {
-            self.mark("snapshot-sender-silent");
+            self.mark(Mark::SnapshotSenderSilent);
             self.end_receiving(false);
         }
         if self.receive_in_flight.is_some() {
@@ -249,12 +252,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 if job_transfer == Some(None) {
                     self.on_restore_failed(fault);
                 } else if self.is_current(job_transfer.flatten()) {
-                    self.mark("snapshot-not-received");
+                    self.mark(Mark::SnapshotNotReceived);
                     self.on_snapshot_no_space(&fault);
                     self.end_receiving(false);
                 }
             }
-            _ => self.mark("unexpected-receive"),
+            _ => self.mark(Mark::UnexpectedReceive),
         }
     }
 
@@ -282,7 +285,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         job_transfer: Option<(Term, TransferId)>,
     ) {
         if !self.is_current(job_transfer) {
-            return self.mark("chunk-of-an-older-transfer");
+            return self.mark(Mark::ChunkOfAnOlderTransfer);
         }
         let Some(receiving) = &mut self.receiving else { return };
         receiving.offset = writer.offset();

@@ -11,6 +11,7 @@ use crate::event::{Event, RoleKind};
 use crate::fault::{LogFault, StopReason};
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
+use crate::marks::Mark;
 use crate::message::{Message, SendLane};
 use crate::testimony::FORGOTTEN;
 use crate::traits::{LogReader, LogStore, StateMachine};
@@ -151,10 +152,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn on_repair_read(&mut self, done: SideDone<L, M>) {
         let Some(RepairRequest { from: to, ask, wants }) = self.repair_requests.in_flight.take()
         else {
-            return self.mark("unexpected-read");
+            return self.mark(Mark::UnexpectedRead);
         };
         let SideDone::Repair { mut entries, damaged } = done else {
-            return self.mark("unexpected-read");
+            return self.mark(Mark::UnexpectedRead);
         };
         // The log may have been truncated during the read. Check that it still holds both the entry
         // and the evidence that this is the right entry.
@@ -182,7 +183,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if found.is_empty() {
             return false;
         }
-        self.mark("damage-met-by-a-read");
+        self.mark(Mark::DamageMetByARead);
         self.feed(Input::Damaged { holes: found });
         true
     }

@@ -9,6 +9,7 @@ use super::window::Window;
 use crate::event::Event;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob, SnapReader};
+use crate::marks::{Dropped, Mark};
 use crate::message::{LENT, Message, SendLane, TransferState};
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{MemberId, Micros, SnapshotMeta, Term, TransferId};
@@ -90,7 +91,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && !self.shipping.contains_key(&to)
             && let Some(meta) = self.newest_snapshot.clone()
         {
-            self.mark("snapshot-lent");
+            self.mark(Mark::SnapshotLent);
             self.begin_shipping(to, TransferId(self.core.hard().term.0), LENT, meta);
         }
     }
@@ -181,7 +182,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let transfer = self.ship_in_flight.remove(&to);
         let Some(shipping) = self.shipping.get_mut(&to) else { return };
         if Some(shipping.transfer) != transfer {
-            return self.mark("read-of-an-older-transfer");
+            return self.mark(Mark::ReadOfAnOlderTransfer);
         }
         match done {
             SideDone::More(SideJob::Ship { reader, offset }) => {
@@ -202,12 +203,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             SideDone::Failed(fault) => {
                 let last = shipping.meta.last.index;
-                self.mark("snapshot-unreadable");
+                self.mark(Mark::SnapshotUnreadable);
                 self.on_snapshot_unreadable(last, &fault);
                 self.end_shipping(to, false);
             }
             _ => {
-                self.mark("unexpected-ship");
+                self.mark(Mark::UnexpectedShip);
                 self.end_shipping(to, false);
             }
         }
@@ -222,7 +223,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     ) {
         let now = self.now;
         let Some(shipping) = self.shipping.get_mut(&from).filter(|s| s.transfer == transfer) else {
-            return self.dropped("snapshot-ack");
+            return self.dropped(Dropped::SnapshotAck);
         };
         match state {
             TransferState::Done => {

@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::fault::StoreFault;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
+use crate::marks::Mark;
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{Index, Micros, SnapshotMeta};
 
@@ -159,7 +160,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn on_pinned(&mut self, pinned: Option<(SnapshotMeta, M::Image)>) {
         let Some((meta, image)) = pinned else {
             self.build.busy = false;
-            return self.mark("pin-without-image");
+            return self.mark(Mark::PinWithoutImage);
         };
         // Compaction also requires a checkpoint, so take one along with the snapshot.
         self.apply.checkpoint_wanted = true;
@@ -187,7 +188,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             SideDone::Failed(fault) => self.on_snapshot_failed(&fault),
             _ => {
                 self.build.busy = false;
-                self.mark("unexpected-build");
+                self.mark(Mark::UnexpectedBuild);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Counters and latency buckets of one node, rendered as Prometheus text.
 
 mod etcd;
-mod labels;
+pub(crate) mod labels;
 
 #[doc(hidden)]
 pub use etcd::Rpc;
@@ -176,7 +176,7 @@ impl Metrics {
     pub fn render_group(&self, group: u64, name: &str) -> String {
         let events = self.group_events.lock().unwrap_or_else(PoisonError::into_inner);
         let mut out = String::new();
-        for kind in labels::EVENTS {
+        for kind in labels::EventKind::LABELS {
             let labels = format!("group=\"{group}\",group_name=\"{name}\",kind=\"{kind}\"");
             let count = events.get(&(group, *kind)).copied().unwrap_or(0);
             line(&mut out, &format!("holdfast_group_events_total{{{labels}}}"), count);

@@ -13,6 +13,7 @@ use crate::clock;
 use crate::config::check_name;
 use crate::handle::state::Published;
 use crate::host_core::HostCore;
+use crate::metrics::labels::{self, Dropped};
 use AdminError::{Incomplete, Rejected};
 use holdfast_consensus::duty::membership::{MembershipRequest, resolve};
 use holdfast_consensus::{MemberId, Term, codec};
@@ -49,7 +50,7 @@ impl Admin {
             match codec::decode("administrative message", payload) {
                 Ok(Payload::Request(id, request)) => {
                     let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-                        return host.metrics.dropped("calls_full");
+                        return host.metrics.dropped(Dropped::CallsFull.label());
                     };
                     let _entered = runtime.enter();
                     env::spawn(async move {
@@ -65,7 +66,7 @@ impl Admin {
                         tracing::debug!("the caller of a forwarded request has left");
                     }
                 }
-                Err(_) => host.metrics.peer_rejected("frame"),
+                Err(_) => host.metrics.peer_rejected(labels::Rejected::Frame.label()),
             }
         });
         admin

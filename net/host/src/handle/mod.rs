@@ -11,6 +11,7 @@ pub(crate) mod state;
 
 use crate::clock;
 use crate::metrics::Metrics;
+use crate::metrics::labels::Dropped;
 use bytes::Bytes;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
@@ -175,7 +176,7 @@ impl Handle {
         let weight = u32::try_from(weight(&call)).ok().filter(|it| *it as usize <= self.call_bytes);
         let weight = weight.ok_or(Refusal::TooLarge)?;
         let Ok(permit) = Arc::clone(&self.calls).try_acquire_many_owned(weight) else {
-            self.node_metrics.dropped("calls_full");
+            self.node_metrics.dropped(Dropped::CallsFull.label());
             return Err(Refusal::Busy);
         };
         let outbox = Arc::default();
@@ -212,7 +213,7 @@ impl Handle {
         let longest = calls.iter().map(|call| call.within).max().unwrap_or_default();
         let permits = Arc::clone(&self.batches).acquire_many_owned(total);
         let Ok(Ok(mut permits)) = env::timeout(longest, permits).await else {
-            self.node_metrics.dropped("calls_full");
+            self.node_metrics.dropped(Dropped::CallsFull.label());
             calls.iter().filter(|it| is_write(&it.call)).for_each(|_| self.count_timeout());
             let busy = || Outcome::NotCommitted(Refusal::Busy);
             return calls.iter().for_each(|call| outbox.send(call.number, busy()));

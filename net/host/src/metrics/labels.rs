@@ -3,41 +3,41 @@
 //! Each series is exported as zero from the start. Prometheus sees no increase in a series that first appears with
 //! the value 1, so an alert would miss the first event.
 
-use holdfast_consensus::marks::MARKS;
+use holdfast_consensus::labels;
+use holdfast_consensus::marks::{DROPPED, MARKS};
 
-/// The kinds of replica events that are counted for each Raft group.
-#[rustfmt::skip]
-pub(super) const EVENTS: &[&str] = &[
-    "role_change", "stepped_down", "truncated", "checkpoint", "snapshot_taken", "snapshot_failed",
-    "snapshot_installed", "transfer_began", "transfer_done", "transfer_failed", "compacted",
-    "damaged", "repaired", "log_reopened", "store_reopened", "headroom_low", "headroom_back",
-];
+labels! {
+    /// The kinds of replica events that are counted for each Raft group.
+    pub(crate) enum EventKind {
+        RoleChange = "role_change", SteppedDown = "stepped_down", Truncated = "truncated",
+        Checkpoint = "checkpoint", SnapshotTaken = "snapshot_taken", SnapshotFailed = "snapshot_failed",
+        SnapshotInstalled = "snapshot_installed", TransferBegan = "transfer_began",
+        TransferDone = "transfer_done", TransferFailed = "transfer_failed", Compacted = "compacted",
+        Damaged = "damaged", Repaired = "repaired", LogReopened = "log_reopened",
+        StoreReopened = "store_reopened", HeadroomLow = "headroom_low", HeadroomBack = "headroom_back",
+    }
+}
 
-/// Why the node or its transport drops a message or a call.
-#[rustfmt::skip]
-const DROPPED_BY_NODE: &[&str] = &[
-    "calls_full", "group_busy", "no_such_group", "peer_down", "peer_queue_full", "peer_too_old",
-    "unencodable", "wrong_member_of_group",
-];
+labels! {
+    /// Why the node or its transport drops a message or a call.
+    pub(crate) enum Dropped {
+        CallsFull = "calls_full", GroupBusy = "group_busy", NoSuchGroup = "no_such_group",
+        PeerDown = "peer_down", PeerQueueFull = "peer_queue_full", PeerTooOld = "peer_too_old",
+        Unencodable = "unencodable", WrongMemberOfGroup = "wrong_member_of_group",
+    }
+}
 
-/// Why a replica drops a message. The other entries of [`MARKS`] are coverage points.
-#[rustfmt::skip]
-const DROPPED_BY_REPLICA: &[&str] = &[
-    "answer-about-another-log", "answer-from-nobody", "append-while-nothing-is-taken",
-    "append-while-poisoned", "append-without-space", "compacted-above-commit",
-    "completion-of-a-poisoned-log", "confirm-reply", "confirm-reply-of-an-older-term",
-    "fetch-failed", "forward-reply", "malformed-append", "message-while-held",
-    "no-space-while-poisoned", "not-for-the-core", "number-out-of-range", "old-snapshot-offer",
-    "read-index-reply", "reopened-without-a-fault", "repair-not-asked-for", "repeated-forward",
-    "snapshot-ack", "snapshot-chunk", "timeout-now", "transfer-by-follower", "transfer-target",
-];
+labels! {
+    /// Why a peer is rejected.
+    pub(crate) enum Rejected {
+        Cluster = "cluster", Duplicate = "duplicate", Empty = "empty", Epoch = "epoch", Frame = "frame",
+        FrameVersion = "frame_version", Identity = "identity", Name = "name", Protocol = "protocol",
+        Stranger = "stranger", Tls = "tls", Token = "token",
+    }
+}
 
-/// Why a peer is rejected.
-#[rustfmt::skip]
-const REJECTED: &[&str] = &[
-    "cluster", "duplicate", "empty", "epoch", "frame", "frame_version", "identity", "name",
-    "protocol", "stranger", "tls", "token",
-];
+/// The kind of event for an outcome that nobody waits for.
+pub(crate) const CALLER_LEFT: &str = "caller_left";
 
 /// Metric name, label and label values.
 const COUNTERS: &[(&str, &str, &[&str])] = &[
@@ -48,11 +48,11 @@ const COUNTERS: &[(&str, &str, &[&str])] = &[
     ("holdfast_confirmations_total", "verdict", &["gone", "live", "unknown"]),
     ("holdfast_copies_total", "event", &["created", "trashed", "put_back", "reaped"]),
     ("holdfast_permits_total", "line", &["local", "leader"]),
-    ("holdfast_events_total", "kind", EVENTS),
-    ("holdfast_events_total", "kind", &["caller_left"]),
-    ("holdfast_dropped_total", "reason", DROPPED_BY_NODE),
-    ("holdfast_dropped_total", "reason", DROPPED_BY_REPLICA),
-    ("holdfast_peer_rejected_total", "reason", REJECTED),
+    ("holdfast_events_total", "kind", EventKind::LABELS),
+    ("holdfast_events_total", "kind", &[CALLER_LEFT]),
+    ("holdfast_dropped_total", "reason", Dropped::LABELS),
+    ("holdfast_dropped_total", "reason", DROPPED),
+    ("holdfast_peer_rejected_total", "reason", Rejected::LABELS),
 ];
 
 /// Metric name, label and label value of every series.
@@ -60,6 +60,6 @@ pub(super) fn series() -> impl Iterator<Item = (&'static str, &'static str, &'st
     let listed = COUNTERS
         .iter()
         .flat_map(|&(name, label, values)| values.iter().map(move |value| (name, label, *value)));
-    let marks = MARKS.iter().filter(|mark| !DROPPED_BY_REPLICA.contains(mark));
+    let marks = MARKS.iter().filter(|mark| !DROPPED.contains(mark));
     listed.chain(marks.map(|mark| ("holdfast_marks_total", "mark", *mark)))
 }

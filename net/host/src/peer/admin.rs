@@ -4,6 +4,7 @@
 //! no handler, because they would bypass its access control.
 
 use super::{Peers, Shared};
+use crate::metrics::labels::Rejected;
 use holdfast_consensus::MemberId;
 use holdfast_consensus::capabilities::admin_message;
 use holdfast_consensus::message::SendLane;
@@ -16,7 +17,7 @@ impl Shared {
     pub(super) fn receive_admin(&self, from: MemberId, payload: &[u8]) {
         match self.admin.get() {
             Some(handler) => handler(from, payload),
-            None => self.metrics.peer_rejected("frame"),
+            None => self.metrics.peer_rejected(Rejected::Frame.label()),
         }
     }
 }

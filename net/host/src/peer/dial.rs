@@ -11,6 +11,7 @@ use super::session::{self, Admission, HandshakeResult};
 use super::socket::{self, Socket, WRITE_TIMEOUT};
 use super::{PeerEvent, Shared, has_cluster};
 use crate::clock;
+use crate::metrics::labels::Dropped;
 use bytes::{BufMut, BytesMut};
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::comparison::DigestReport;
@@ -82,7 +83,7 @@ pub(super) async fn dial_loop(shared: Arc<Shared>, peer: Arc<Peer>, lane: SendLa
         match end {
             ConnectionEnd::WasUp(member, lasted) => {
                 for message in unsent {
-                    shared.metrics.dropped("peer_down");
+                    shared.metrics.dropped(Dropped::PeerDown.label());
                     (shared.deliver)(PeerEvent::Undelivered(member, Box::new(message)));
                 }
                 lost = Some(member);
@@ -457,7 +458,7 @@ fn encode(
                 // An older build does not compare digests, so a digest report does not count as
                 // dropped.
                 if DigestReport::of(&unknown).is_none() {
-                    shared.metrics.dropped("peer_too_old");
+                    shared.metrics.dropped(Dropped::PeerTooOld.label());
                 }
                 (shared.deliver)(PeerEvent::Undelivered(frame.to, unknown));
                 continue;
@@ -465,7 +466,7 @@ fn encode(
         };
         // Bounded by the core's own limits; what exceeds the frame is dropped and counted.
         if let Err(e) = put_frame(&mut bytes, frame, &message) {
-            shared.metrics.dropped("unencodable");
+            shared.metrics.dropped(Dropped::Unencodable.label());
             tracing::error!(peer = %peer.name, "a message cannot be sent: {e}");
         }
     }

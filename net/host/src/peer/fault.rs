@@ -4,6 +4,7 @@ pub use crate::log_limiter::LogLimiter;
 #[doc(hidden)]
 #[expect(deprecated, reason = "the former name stays public")]
 pub use crate::log_limiter::Said;
+use crate::metrics::labels::Rejected;
 use crate::tls::TlsFailure;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::codec::CodecError;
@@ -134,31 +135,32 @@ impl PeerFault {
     /// ended without a rejection.
     #[must_use]
     pub fn reason(&self) -> Option<&'static str> {
-        Some(match self {
-            Self::Io(e) if TlsFailure::is_in(e) => "tls",
+        let reason = match self {
+            Self::Io(e) if TlsFailure::is_in(e) => Rejected::Tls,
             Self::Io(_)
             | Self::Closed
             | Self::Timeout(_)
             | Self::Silent(_)
             | Self::Lookup(_)
             | Self::NoAddress => return None,
-            Self::Frame(FrameError::Version { .. }) => "frame_version",
+            Self::Frame(FrameError::Version { .. }) => Rejected::FrameVersion,
             Self::Frame(_) | Self::Codec(_) | Self::LongHandshake(_) | Self::Unexpected(_) => {
-                "frame"
+                Rejected::Frame
             }
-            Self::Unproved => "token",
-            Self::Protocol { .. } => "protocol",
-            Self::WrongName { .. } => "name",
-            Self::WrongCluster { .. } => "cluster",
-            Self::WrongIds(_) => "identity",
+            Self::Unproved => Rejected::Token,
+            Self::Protocol { .. } => Rejected::Protocol,
+            Self::WrongName { .. } => Rejected::Name,
+            Self::WrongCluster { .. } => Rejected::Cluster,
+            Self::WrongIds(_) => Rejected::Identity,
             Self::Refused(refusal) | Self::RefusedByPeer(refusal) => match refusal {
-                HelloRefusal::Protocol { .. } => "protocol",
-                HelloRefusal::Cluster { .. } => "cluster",
-                HelloRefusal::Epoch { .. } => "epoch",
-                HelloRefusal::Stranger { .. } => "stranger",
-                HelloRefusal::Myself { .. } => "duplicate",
-                HelloRefusal::Empty { .. } => "empty",
+                HelloRefusal::Protocol { .. } => Rejected::Protocol,
+                HelloRefusal::Cluster { .. } => Rejected::Cluster,
+                HelloRefusal::Epoch { .. } => Rejected::Epoch,
+                HelloRefusal::Stranger { .. } => Rejected::Stranger,
+                HelloRefusal::Myself { .. } => Rejected::Duplicate,
+                HelloRefusal::Empty { .. } => Rejected::Empty,
             },
-        })
+        };
+        Some(reason.label())
     }
 }

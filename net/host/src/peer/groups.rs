@@ -10,6 +10,7 @@ use super::in_groups::records_about;
 use super::queue::weight;
 use super::remote::Peer;
 use super::{Deliver, PEERS_MAX, PeerEvent, Peers, Shared};
+use crate::metrics::labels::Dropped;
 use bytes::BytesMut;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
@@ -155,10 +156,10 @@ impl GroupQueues {
         port: &Arc<Port>,
         to: MemberId,
         message: Message,
-    ) -> Result<(), (&'static str, Box<Message>)> {
+    ) -> Result<(), (Dropped, Box<Message>)> {
         let mut queues = self.lock();
         if !queues.up {
-            return Err(("peer_down", Box::new(message)));
+            return Err((Dropped::PeerDown, Box::new(message)));
         }
         let weight = weight(&message);
         let position = queues.groups.iter().position(|queue| queue.port.group == port.group);
@@ -171,7 +172,7 @@ impl GroupQueues {
             }
         };
         if queue.bytes + weight > QUEUE_BYTES && !queue.messages.is_empty() {
-            return Err(("peer_queue_full", Box::new(message)));
+            return Err((Dropped::PeerQueueFull, Box::new(message)));
         }
         queue.bytes += weight;
         queue.messages.push_back((to, message));
@@ -234,7 +235,7 @@ impl GroupBatch {
             let message = match understands.pass(message) {
                 Ok(message) => message,
                 Err(unknown) => {
-                    shared.metrics.dropped("peer_too_old");
+                    shared.metrics.dropped(Dropped::PeerTooOld.label());
                     (self.port.deliver)(PeerEvent::Undelivered(to, unknown));
                     continue;
                 }
@@ -242,7 +243,7 @@ impl GroupBatch {
             match put_frame(&mut bytes, &self.port.frame_to(to), &message) {
                 Ok(()) => count += 1,
                 Err(e) => {
-                    shared.metrics.dropped("unencodable");
+                    shared.metrics.dropped(Dropped::Unencodable.label());
                     tracing::error!(group = self.port.group, "a message cannot be sent: {e}");
                 }
             }
@@ -286,14 +287,14 @@ impl Ports {
         lane: SendLane,
     ) -> Result<(), PeerFault> {
         let Some(port) = self.get(frame.group) else {
-            shared.metrics.dropped("no_such_group");
+            shared.metrics.dropped(Dropped::NoSuchGroup.label());
             return Ok(());
         };
         let addressee = (frame.cluster, frame.epoch, frame.to);
         if addressee != (port.cluster, port.epoch, port.member)
             || !port.is_on(frame.from, &peer.name)
         {
-            shared.metrics.dropped("wrong_member_of_group");
+            shared.metrics.dropped(Dropped::WrongMemberOfGroup.label());
             return Ok(());
         }
         let message = Box::new(decode_message(body)?);
@@ -301,7 +302,7 @@ impl Ports {
         let bytes = u32::try_from(body.len().max(1)).unwrap_or(u32::MAX);
         let inbox = Arc::clone(&port.inboxes[lane_number(lane)]);
         let Ok(permit) = inbox.try_acquire_many_owned(bytes) else {
-            shared.metrics.dropped("group_busy");
+            shared.metrics.dropped(Dropped::GroupBusy.label());
             return Ok(());
         };
         (port.deliver)(PeerEvent::Message { from: frame.from, message, permit });
@@ -359,10 +360,10 @@ impl Peers {
         let peer = port.node_of(to).and_then(|node| self.shared.peer(&node));
         let pushed = match peer {
             Some(peer) => peer.group_queues(lane).push(port, to, message),
-            None => Err(("peer_down", Box::new(message))),
+            None => Err((Dropped::PeerDown, Box::new(message))),
         };
         pushed.map_err(|(reason, message)| {
-            self.shared.metrics.dropped(reason);
+            self.shared.metrics.dropped(reason.label());
             message
         })
     }

@@ -48,6 +48,7 @@ use crate::clock;
 use crate::critical::spawn_critical;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
+use crate::metrics::labels::Dropped;
 use crate::tls::Security;
 use crate::wording::FrontEnd;
 use auth::Token;
@@ -433,10 +434,10 @@ impl Peers {
         };
         let (reason, message) = match pushed {
             Pushed::Queued => return Ok(()),
-            Pushed::Full(message) => ("peer_queue_full", message),
-            Pushed::Down(message) => ("peer_down", message),
+            Pushed::Full(message) => (Dropped::PeerQueueFull, message),
+            Pushed::Down(message) => (Dropped::PeerDown, message),
         };
-        self.shared.metrics.dropped(reason);
+        self.shared.metrics.dropped(reason.label());
         self.shared.metrics.send_failed(to);
         Err(Box::new(message))
     }

@@ -23,6 +23,7 @@ use crate::handle::reply::{Outbox, Reply};
 use crate::handle::state::Phase;
 use crate::handle::{ClientCall, Handle, is_write};
 use crate::log_limiter::LogLimiter;
+use crate::metrics::labels::CALLER_LEFT;
 use crate::peer::{PeerEvent, reach};
 use barriers::Barriers;
 use holdfast_consensus::duty::handover::Handover;
@@ -279,7 +280,7 @@ impl<M: StateMachine> Runner<M> {
         let displaced = self.displaced.as_ref().map(|_| Refusal::NotLeader { hint: None });
         if let Some(why) = self.is_stopping().then_some(Refusal::Stopping).or(displaced) {
             if !reply.reject(why) {
-                self.handle.metrics.event("caller_left");
+                self.handle.metrics.event(CALLER_LEFT);
             }
             return;
         }
@@ -383,7 +384,7 @@ impl<M: StateMachine> Runner<M> {
             ));
         }
         if !waiting.reply.respond(outcome, &mut self.to_wake) {
-            metrics.event("caller_left");
+            metrics.event(CALLER_LEFT);
         }
     }
 

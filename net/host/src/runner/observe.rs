@@ -3,6 +3,7 @@
 use crate::host_core::HostCore;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
+use crate::metrics::labels::EventKind;
 use holdfast_consensus::event::{Cut, Event, RoleKind};
 use holdfast_consensus::{Index, MemberId, Membership};
 use std::sync::atomic::Ordering;
@@ -95,26 +96,27 @@ pub(crate) fn report_in(group: u64, event: &Event, host: &HostCore, log_limiter:
 
 /// The label under which an event is counted.
 const fn kind(event: &Event) -> Option<&'static str> {
-    Some(match event {
-        Event::Role { .. } => "role_change",
-        Event::SteppedDown { .. } => "stepped_down",
-        Event::Truncated { .. } => "truncated",
-        Event::Checkpointed { .. } => "checkpoint",
-        Event::SnapshotTaken { .. } => "snapshot_taken",
-        Event::SnapshotFailed { .. } => "snapshot_failed",
-        Event::Installed { .. } => "snapshot_installed",
-        Event::TransferBegan { .. } => "transfer_began",
-        Event::TransferEnded { ok: true, .. } => "transfer_done",
-        Event::TransferEnded { ok: false, .. } => "transfer_failed",
-        Event::Compacted { .. } => "compacted",
-        Event::Damaged { .. } => "damaged",
-        Event::Repaired { .. } => "repaired",
-        Event::LogReopened { .. } => "log_reopened",
-        Event::StoreReopened { .. } => "store_reopened",
-        Event::Headroom { low: true } => "headroom_low",
-        Event::Headroom { low: false } => "headroom_back",
+    let kind = match event {
+        Event::Role { .. } => EventKind::RoleChange,
+        Event::SteppedDown { .. } => EventKind::SteppedDown,
+        Event::Truncated { .. } => EventKind::Truncated,
+        Event::Checkpointed { .. } => EventKind::Checkpoint,
+        Event::SnapshotTaken { .. } => EventKind::SnapshotTaken,
+        Event::SnapshotFailed { .. } => EventKind::SnapshotFailed,
+        Event::Installed { .. } => EventKind::SnapshotInstalled,
+        Event::TransferBegan { .. } => EventKind::TransferBegan,
+        Event::TransferEnded { ok: true, .. } => EventKind::TransferDone,
+        Event::TransferEnded { ok: false, .. } => EventKind::TransferFailed,
+        Event::Compacted { .. } => EventKind::Compacted,
+        Event::Damaged { .. } => EventKind::Damaged,
+        Event::Repaired { .. } => EventKind::Repaired,
+        Event::LogReopened { .. } => EventKind::LogReopened,
+        Event::StoreReopened { .. } => EventKind::StoreReopened,
+        Event::Headroom { low: true } => EventKind::HeadroomLow,
+        Event::Headroom { low: false } => EventKind::HeadroomBack,
         _ => return None,
-    })
+    };
+    Some(kind.label())
 }
 
 /// The error line for a storage failure. Repeated snapshot failures are logged with backoff.

@@ -18,22 +18,22 @@ use holdfast_sim::choices::{Actor, Stream};
 use serde_json::json;
 use std::rc::Rc;
 
-const KINDS: &[(&str, u64)] = &[
-    ("join", 6),
-    ("leave", 3),
-    ("replace", 3),
-    ("transfer", 4),
-    ("drain", 2),
-    ("rebalance", 1),
-    ("move", 12),
-    ("rules", 4),
-];
+methods! {
+    Join "join" 6,
+    Leave "leave" 3,
+    Replace "replace" 3,
+    Transfer "transfer" 4,
+    Drain "drain" 2,
+    Rebalance "rebalance" 1,
+    Move "move" 12,
+    Rules "rules" 4,
+}
 
 pub(crate) async fn run(world: Rc<World>, client: usize) {
     let is_needed = world.setup.distance > 0 || world.setup.has(Feature::Operations);
     let (place, share) = ((Stream::Op, Actor::Client(client)), if is_needed { 1000 } else { 600 });
     let period = if world.setup.has(Feature::Operations) { 100 } else { 500 };
-    let mut slots = Slots::new(&world, place, (period * MILLISECOND, share), KINDS)
+    let mut slots = Slots::new(&world, place, (period * MILLISECOND, share), Method::ALL)
         .with_idle((!is_needed).into());
     move_first(&world).await;
     loop {
@@ -61,15 +61,15 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         }
         let voter = pick(&voters, slot.target);
         tracing::info!("OPERATOR {} {}", slot.kind, world.machines[voter].name);
-        match slot.kind {
-            "join" => membership::join(&world, &slot).await,
+        match Method::of(&slot) {
+            Method::Join => membership::join(&world, &slot).await,
             // The timers are too short for a quorum that needs the distant machine.
             _ if world.setup.distance > 0 => membership::join(&world, &slot).await,
-            "leave" if voters.len() > 2 && slot.one_in("lost", 3) => {
+            Method::Leave if voters.len() > 2 && slot.one_in("lost", 3) => {
                 membership::lose(&world, voter, &slot).await;
             }
-            "leave" if voters.len() > 1 => membership::leave(&world, voter).await,
-            "leave" => {
+            Method::Leave if voters.len() > 1 => membership::leave(&world, voter).await,
+            Method::Leave => {
                 let name = world.machines[voter].name.clone();
                 let request =
                     MembershipRequest::Leave { name: name.clone(), lost: slot.one_in("lost", 3) };
@@ -77,26 +77,27 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
                     world.fail("membership", "the only voter has left");
                 }
             }
-            "replace" if voters.len() > 2 => membership::replace(&world, voter, &slot).await,
-            "transfer" => {
+            Method::Replace if voters.len() > 2 => membership::replace(&world, voter, &slot).await,
+            Method::Transfer => {
                 let transfer = Command::Lead(world.machines[voter].name.clone());
                 transfer.attempt(&world, slot.machine, 1_000).await.ok();
             }
-            "drain" if voters.len() > 1 => {
+            Method::Drain if voters.len() > 1 => {
                 partitions::drain(&world, voter, false).await;
                 partitions::resume(&world, voter).await;
             }
-            "rebalance" => drop(Command::Rebalance.repeat(&world).await),
-            "move" => partitions::move_one(&world, voter, &slot).await,
-            "rules" => set_rules(&world, voter, &slot).await,
-            _ => {}
+            Method::Rebalance => drop(Command::Rebalance.repeat(&world).await),
+            Method::Move => partitions::move_one(&world, voter, &slot).await,
+            Method::Rules => set_rules(&world, voter, &slot).await,
+            Method::Replace | Method::Drain => {}
         }
     }
 }
 
 /// Membership changes can take the whole run, so moves come first in half of the seeds with topics.
 async fn move_first(world: &Rc<World>) {
-    let (first, voters) = (Slot { is_plain: false, ..Slot::plain(world, "move") }, voters(world));
+    let (first, voters) =
+        (Slot { is_plain: false, ..Slot::plain(world, Method::Move.name()) }, voters(world));
     let is_ready = world.setup.is_prepared && world.setup.distance == 0 && voters.len() > 1;
     if is_ready && first.one_in("moves first", 2) {
         let _operator = world.operator.lock().await;
