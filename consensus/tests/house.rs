@@ -43,6 +43,8 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("fsm/controller", &["consensus", "log", "fsm", "partitions"]),
     ("fsm/durable", &["consensus", "disk", "log"]),
     ("net/socket", &[]),
+    // The client of etcd's API for tests and benchmarks. It must share no declarations with the server.
+    ("net/grpc", &[]),
     ("net/env", &["consensus", "disk"]),
     // Runs any state machine, so it must not know the metadata store.
     ("net/host", &["consensus", "log", "durable", "env", "socket"]),
@@ -54,7 +56,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "socket"]),
     // Starts nodes as processes, so it must not use their internals.
-    ("net/chaos", &["consensus", "client", "sim"]),
+    ("net/chaos", &["consensus", "client", "grpc", "sim"]),
     // An example of a program that embeds a node. It names only the crate `holdfast`.
     ("net/broker", &[]),
     ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "env", "host"]),
@@ -88,6 +90,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "node",
             "service",
             "server",
+            "grpc",
         ],
     ),
     ("sim", &["consensus", "log", "fsm", "partitions", "controller", "durable"]),

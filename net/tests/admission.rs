@@ -2,7 +2,7 @@
 
 use crate::common::{Dev, PATIENCE, eventually, http_with, metric};
 use crate::etcd_access::{DENIED, token, with_users};
-use crate::etcd_client::{Grpc, Pb, pb};
+use crate::etcd_client::*;
 use crate::history::base64;
 use holdfast_client::{Client, Error, Level, Operation, Options, Transaction};
 use serde_json::Value;
@@ -51,10 +51,7 @@ impl User {
             self.binary.put(key, "v").await.is_ok(),
             self.binary.transact(&Transaction { then, ..Transaction::default() }).await.is_ok(),
             self.grpc.call("KV/Put", pb(key)).await.is_ok(),
-            self.grpc
-                .call("KV/Txn", Pb::default().with(2, Pb::default().with(2, pb(key))))
-                .await
-                .is_ok(),
+            self.grpc.call("KV/Txn", txn::SUCCESS.of(op::PUT.of(pb(key)))).await.is_ok(),
             self.http("POST", "/v3/kv/put", &gateway).0 == 200,
         ]
     }

@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, binary, eventually, http, metric, single};
 use crate::etcd::lines;
-use crate::etcd_client::{Grpc, number, pb};
+use crate::etcd_client::*;
 use crate::history::{cli, enable};
 use crate::released::lone;
 use crate::users::done;
@@ -26,8 +26,8 @@ async fn a_member_that_loses_contact_ends_streams_renewals_and_waiting_locks() {
     let client = Grpc::connect(port).await;
     let strict = client.with("hasleader", "true");
     let index = write(port, "PUT", "/v1/kv/worker?ttl_ms=600000", b"");
-    client.ok("Lock/Lock", pb("l").with_int(2, client.lease().await)).await;
-    let (waiter, lock) = (client.clone(), pb("l").with_int(2, client.lease().await));
+    client.ok("Lock/Lock", pb("l").with_int(lock::LEASE, client.lease().await)).await;
+    let (waiter, lock) = (client.clone(), pb("l").with_int(lock::LEASE, client.lease().await));
     let waiter = tokio::spawn(async move { waiter.error("Lock/Lock", lock).await });
     client.until_count(3).await;
     let mut observer = strict.open("Election/Observe", pb("l").framed()).await;
@@ -54,7 +54,7 @@ async fn a_member_that_loses_contact_ends_streams_renewals_and_waiting_locks() {
     renew();
     let end = client.error("Lease/LeaseKeepAlive", number(lease)).await;
     assert!(end.starts_with(LOST_CONTACT), "{end}");
-    assert_eq!(strict.error("Watch/Watch", pb(pb("a"))).await, NO_LEADER);
+    assert_eq!(strict.error("Watch/Watch", watch::CREATE.of(pb("a"))).await, NO_LEADER);
     let end = client.error("KV/Range", pb("a")).await;
     assert!(end.starts_with(LOST_CONTACT), "{end}");
     assert_eq!(client.error("KV/Put", pb("a")).await, "14 there is no connection available");
@@ -71,7 +71,8 @@ async fn a_watch_that_requires_a_leader_waits_for_a_restarted_member_to_find_one
     trio.start(0, binary(), &["--election-max-ms=20000", NO_TIMEOUT]);
     eventually("n1 listens", || trio.local_status(0));
     let strict = Grpc::connect(trio.port).await.with("hasleader", "true");
-    let end = strict.with("grpc-timeout", "100m").error("Watch/Watch", pb(pb("a"))).await;
+    let end =
+        strict.with("grpc-timeout", "100m").error("Watch/Watch", watch::CREATE.of(pb("a"))).await;
     assert!(end.starts_with("14 ") && end != NO_LEADER, "the Go client would give up: {end}");
 
     (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
@@ -93,7 +94,8 @@ async fn a_quiet_watcher_resumes_after_automatic_compaction_and_a_crash() {
     drop(node);
 
     let (_node, port) = lone(dir.path());
-    let mut watch = Grpc::connect(port).await.watch(pb("quiet").with_int(3, first)).await;
+    let quiet = pb("quiet").with_int(create::START_REVISION, first);
+    let mut watch = Grpc::connect(port).await.watch(quiet).await;
     assert_eq!(http(port, "PUT", "/v1/kv/quiet", b"news").0, 200);
-    assert_eq!(watch.next().await.get(11).get(2).text(5), "news");
+    assert_eq!(watch.next().await.get(watch::EVENTS).get(event::KV).text(kv::VALUE), "news");
 }

@@ -1,9 +1,9 @@
 //! All protocols share one connection budget, which leaves room for probes, status and renewals.
 
 use crate::common::{PATIENCE, Process, eventually, holdfast, http, metric, single_after};
-use crate::etcd_client::{Grpc, Pb, number, pb};
+use crate::etcd_client::*;
 use crate::history::enable;
-use crate::http2::{pieces, small};
+use crate::http2::small;
 use crate::watch_faults::{Sse, write};
 use futures_util::future::select_all;
 use std::io::{Read, Write};
@@ -58,7 +58,7 @@ async fn serves_probes_status_and_renewals(port: u16, lease: i64) {
     assert!(status.status.success(), "{status:?}");
     let renew =
         async || Grpc::connect(port).await.call("Lease/LeaseKeepAlive", number(lease)).await;
-    assert_eq!(patiently(renew).await.int(3), 600);
+    assert_eq!(patiently(renew).await.int(lease::TTL), 600);
     let renewal = r#"{"then": [{"renew": {"key": "lock", "ttl_ms": 5000}}]}"#;
     succeeds(port, "POST", "/v1/txn", renewal);
 }
@@ -71,7 +71,7 @@ async fn waiting_calls_of_every_kind_share_one_part_of_the_budget() {
     eventually("a stream", || (http(port, "PUT", "/v1/streams/s", b"{}").0 < 500).then_some(()));
     let client = Grpc::connect(port).await;
     let lease = client.lease().await;
-    client.ok("Lock/Lock", pb("held").with_int(2, lease)).await;
+    client.ok("Lock/Lock", pb("held").with_int(lock::LEASE, lease)).await;
     let _etcd = (client.watch(pb("a")).await, client.watch(pb("b")).await);
     let _observer = Grpc::connect(port).await.open("Election/Observe", pb("e").framed()).await;
     let mut native: Vec<_> = (0..4).map(|_| Sse::watch(port, "", &[])).collect();
@@ -84,14 +84,15 @@ async fn waiting_calls_of_every_kind_share_one_part_of_the_budget() {
     let late = Grpc::connect(port).await;
     let (requests, mut renewals) = late.duplex("Lease/LeaseKeepAlive").await;
     requests.send(number(lease).framed()).await.expect("an open stream");
-    assert_eq!(renewals.next().await.int(3), 600);
+    assert_eq!(renewals.next().await.int(lease::TTL), 600);
+    let watching = watch::CREATE.of(pb("a"));
     for (method, request) in
-        [("Watch/Watch", pb(pb("a"))), ("Election/Observe", pb("e")), ("Lock/Lock", pb("held"))]
+        [("Watch/Watch", watching), ("Election/Observe", pb("e")), ("Lock/Lock", pb("held"))]
     {
         let error = late.error(method, request).await;
         assert!(error.starts_with(FULL), "{method}: {error}");
     }
-    patiently(async || late.call("Lock/Lock", pb("free").with_int(2, lease)).await).await;
+    patiently(async || late.call("Lock/Lock", pb("free").with_int(lock::LEASE, lease)).await).await;
     serves_probes_status_and_renewals(port, lease).await;
     write(port, "PUT", "/v1/kv/a", b"");
     assert!(metric(port, "holdfast_http_refused_total{reason=\"connections\"}") >= 4);
@@ -136,14 +137,13 @@ async fn health_watches_and_short_calls_have_limits_of_their_own() {
 
     // Each of these logins waits for its request.
     let login = |_| {
-        let ((sender, body), client) = (pieces(), client.clone());
-        (
-            sender,
-            tokio::spawn(async move { client.open("Auth/Authenticate", body).await.end().await }),
-        )
+        let client = client.clone();
+        tokio::spawn(async move {
+            let (_requests, mut responses) = client.duplex("Auth/Authenticate").await;
+            responses.end().await
+        })
     };
-    let (_senders, logins): (Vec<_>, Vec<_>) = (0..9).map(login).unzip();
-    let first = select_all(logins).await.0.expect("no panic");
+    let first = select_all((0..9).map(login)).await.0.expect("no panic");
     assert_eq!(first, "14 there is no connection available", "the Go client tries another member");
     client.put("a", "").await;
 }

@@ -1,7 +1,7 @@
 //! etcd's API beside the native one: keys, watches, locks, elections and the JSON gateway.
 
 use crate::common::{Dev, PATIENCE, http, kill};
-use crate::etcd_client::{Grpc, Pb, everything, number, pb};
+use crate::etcd_client::*;
 use crate::history::{enable, parsed};
 use crate::history_keys::start;
 use crate::http2::small;
@@ -25,7 +25,7 @@ pub(crate) fn lines(port: u16, request: &str, body: &str) -> impl Iterator<Item 
 async fn both_apis_read_and_watch_one_key() {
     let (_dir, dev) = start();
     let client = Grpc::connect(dev.http).await;
-    let mut watch = client.watch(pb("shared").with_int(6, 1)).await;
+    let mut watch = client.watch(pb("shared").with_int(create::PREV_KV, 1)).await;
     let first = client.put("shared", "one").await;
     assert_eq!(http(dev.http, "GET", "/v1/kv/shared", b"").1, "one");
     assert_eq!(watch.next().await.revision(), first);
@@ -33,14 +33,17 @@ async fn both_apis_read_and_watch_one_key() {
     assert!(native.take(30).any(|line| line.contains("\"shared\"")));
 
     assert_eq!(http(dev.http, "PUT", "/v1/kv/shared", b"two").0, 200);
-    let record = client.ok("KV/Range", pb("shared")).await.get(2);
-    assert_eq!((record.int(2), record.int(4), &*record.text(5)), (first, 2, "two"));
-    let event = watch.next().await.get(11);
-    assert_eq!((event.get(2), &*event.get(3).text(5)), (record, "one"));
+    let record = client.ok("KV/Range", pb("shared")).await.get(range::KVS);
+    assert_eq!((record.int(kv::CREATE_REVISION), record.int(kv::VERSION)), (first, 2));
+    assert_eq!(record.text(kv::VALUE), "two");
+    let event = watch.next().await.get(watch::EVENTS);
+    assert_eq!(event.get(event::KV), record);
+    assert_eq!(event.get(event::PREV_KV).text(kv::VALUE), "one");
 
     assert_eq!(http(dev.http, "DELETE", "/v1/kv/shared", b"").0, 200);
-    assert_eq!(watch.next().await.get(11).int(1), 1, "a deletion");
-    assert_eq!(client.ok("KV/Range", pb("shared").with_int(4, first)).await.get(2).text(5), "one");
+    assert_eq!(watch.next().await.get(watch::EVENTS).int(event::TYPE), 1, "a deletion");
+    let past = client.ok("KV/Range", pb("shared").with_int(range::REVISION, first)).await;
+    assert_eq!(past.get(range::KVS).text(kv::VALUE), "one");
 }
 
 #[tokio::test]
@@ -51,7 +54,7 @@ async fn without_history_every_call_names_the_command_that_enables_it() {
     for (method, request) in [
         ("KV/Range", pb("a")),
         ("KV/Put", pb("a")),
-        ("Watch/Watch", pb(pb("a"))),
+        ("Watch/Watch", watch::CREATE.of(pb("a"))),
         ("Lease/LeaseGrant", number(5)),
         ("Lease/LeaseKeepAlive", number(5)),
         ("Lock/Lock", pb("a")),
@@ -89,11 +92,13 @@ async fn a_revision_is_split_only_for_a_watcher_that_asks_for_fragments() {
     for key in ["a", "b", "c"] {
         client.put(key, vec![7; 700_000]).await;
     }
-    let mut whole = client.watch(everything().with_int(6, 1)).await;
-    let mut split = client.watch(everything().with_int(6, 1).with_int(8, 1)).await;
+    let request = everything().with_int(create::PREV_KV, 1);
+    let mut whole = client.watch(request.clone()).await;
+    let mut split = client.watch(request.with_int(create::FRAGMENT, 1)).await;
     client.ok("KV/DeleteRange", everything()).await;
     let responses = [whole.next().await, split.next().await, split.next().await];
-    assert_eq!(responses.map(|it| (it.all(11).len(), it.int(7))), [(3, 0), (2, 1), (1, 0)]);
+    let shapes = responses.map(|it| (it.all(watch::EVENTS).len(), it.int(watch::FRAGMENT)));
+    assert_eq!(shapes, [(3, 0), (2, 1), (1, 0)]);
 }
 
 #[tokio::test]
@@ -101,8 +106,8 @@ async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
     let (_dir, dev) = start();
     let client = Grpc::connect(dev.http).await;
     let lock = |lease| {
-        let client = client.clone();
-        tokio::spawn(async move { client.call("Lock/Lock", pb("l").with_int(2, lease)).await })
+        let (client, request) = (client.clone(), pb("l").with_int(lock::LEASE, lease));
+        tokio::spawn(async move { client.call("Lock/Lock", request).await })
     };
     let held = client.ok("Lock/Lock", pb("l")).await;
     let expiring = client.lease().await;
@@ -112,7 +117,7 @@ async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
     client.ok("Lease/LeaseRevoke", number(expiring)).await;
     assert_eq!(expired.await.expect("no panic"), Err("2 mutex: session is expired".into()));
     client.until_count(2).await;
-    let released = client.ok("Lock/Unlock", pb(held.get(2))).await.revision();
+    let released = client.ok("Lock/Unlock", pb(held.get(lock::KEY))).await.revision();
     assert!(next.await.expect("no panic").expect("the lock").revision() >= released);
 }
 
@@ -125,8 +130,8 @@ async fn a_waiter_that_retries_and_then_gives_up_leaves_no_key() {
     let revision = async || client.ok("KV/Range", pb("l")).await.revision();
     for _ in 0..2 {
         let (client, before) = (client.clone(), revision().await);
-        let attempt =
-            tokio::spawn(async move { client.call("Lock/Lock", pb("l").with_int(2, lease)).await });
+        let request = pb("l").with_int(lock::LEASE, lease);
+        let attempt = tokio::spawn(async move { client.call("Lock/Lock", request).await });
         while revision().await == before {
             assert!(!attempt.is_finished(), "it must wait");
         }
@@ -142,16 +147,18 @@ async fn an_observer_follows_an_election() {
     let client = Grpc::connect(dev.http).await;
     assert_eq!(client.error("Election/Leader", pb("e")).await, "2 election: no leader");
     let mut observer = client.open("Election/Observe", pb("e").framed()).await;
-    let leader = pb(client.ok("Election/Campaign", pb("e").with(3, "one")).await.get(2));
-    assert_eq!(observer.next().await.get(2).text(5), "one");
-    client.ok("Election/Proclaim", leader.clone().with(2, "two")).await;
-    assert_eq!(observer.next().await.get(2).text(5), "two");
-    tokio::join!(client.ok("Election/Campaign", pb("e").with(3, "three")), async {
+    let won = client.ok("Election/Campaign", pb("e").with(campaign::VALUE, "one")).await;
+    let leader = pb(won.get(campaign::LEADER));
+    assert_eq!(observer.next().await.get(leader::KV).text(kv::VALUE), "one");
+    client.ok("Election/Proclaim", leader.clone().with(proclaim::VALUE, "two")).await;
+    assert_eq!(observer.next().await.get(leader::KV).text(kv::VALUE), "two");
+    tokio::join!(client.ok("Election/Campaign", pb("e").with(campaign::VALUE, "three")), async {
         client.until_count(2).await;
-        assert_eq!(client.ok("Election/Leader", pb("e")).await.get(2).text(5), "two");
+        let current = client.ok("Election/Leader", pb("e")).await;
+        assert_eq!(current.get(leader::KV).text(kv::VALUE), "two");
         client.ok("Election/Resign", leader.clone()).await
     });
-    assert_eq!(observer.next().await.get(2).text(5), "three");
+    assert_eq!(observer.next().await.get(leader::KV).text(kv::VALUE), "three");
     assert_eq!(client.error("Election/Proclaim", leader).await, "2 election: not leader");
 }
 
@@ -160,17 +167,17 @@ async fn without_a_quorum_only_serializable_reads_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(dir.path(), 3, &[]);
     let client = Grpc::connect(dev.http).await;
-    let members = client.ok("Cluster/MemberList", number(1)).await.all(2);
-    let urls: Vec<_> = members.iter().map(|member| member.text(4)).collect();
+    let members = client.ok("Cluster/MemberList", number(1)).await.all(members::MEMBERS);
+    let urls: Vec<_> = members.iter().map(|member| member.text(member::CLIENT_URLS)).collect();
     assert_eq!(urls, [0, 1, 2].map(|node| dev.url(node)));
     let status = client.ok("Maintenance/Status", Pb::default()).await;
-    assert_eq!(status.get(1).int(2), members[0].int(1));
+    assert_eq!(status.get(response::HEADER).int(header::MEMBER_ID), members[0].int(member::ID));
 
     let strict = client.with("hasleader", "true");
     let mut watch = loop {
         // A busy machine may be in an election, which this write waits for.
         write(dev.http, "PUT", "/v1/kv/b", b"");
-        let mut watch = strict.open("Watch/Watch", pb(pb("a")).framed()).await;
+        let mut watch = strict.open("Watch/Watch", watch::CREATE.of(pb("a")).framed()).await;
         match watch.try_next().await {
             Ok(_) => break watch,
             Err(why) => assert_eq!(why, "14 etcdserver: no leader"),
@@ -185,8 +192,8 @@ async fn without_a_quorum_only_serializable_reads_succeed() {
     for method in ["KV/Range", "KV/Put"] {
         assert!(hasty.error(method, pb("a")).await.starts_with("14 "));
     }
-    let serializable = pb("a").with_int(7, 1);
-    client.ok("KV/Txn", Pb::default().with(2, pb(&serializable))).await;
+    let serializable = pb("a").with_int(range::SERIALIZABLE, 1);
+    client.ok("KV/Txn", txn::SUCCESS.of(op::RANGE.of(&serializable))).await;
     client.ok("KV/Range", serializable).await;
 }
 

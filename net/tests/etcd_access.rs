@@ -1,7 +1,7 @@
 //! Users, grants, reserved keys and client certificates in etcd's API.
 
 use crate::common::{Dev, eventually, holdfast, http_with, metric, stderr};
-use crate::etcd_client::{Grpc, Pb, everything, number, pb};
+use crate::etcd_client::*;
 use crate::history::{base64, parsed};
 use crate::history_keys::start;
 use crate::tls::{Authority, alone, at, write};
@@ -43,7 +43,7 @@ pub(crate) async fn with_users() -> (TempDir, Dev, Grpc) {
 }
 
 pub(crate) async fn token(client: &Grpc, name: &str) -> String {
-    client.ok("Auth/Authenticate", pb(name).with(2, PASSWORD)).await.text(2)
+    client.ok("Auth/Authenticate", pb(name).with(auth::PASSWORD, PASSWORD)).await.text(auth::TOKEN)
 }
 
 pub(crate) async fn log_in(client: &Grpc, name: &str) -> Grpc {
@@ -61,7 +61,7 @@ async fn every_method_requires_credentials() {
         assert_eq!(client.error(method, Pb::default()).await, NO_USER);
         assert_eq!(client.with("token", "wrong").error(method, Pb::default()).await, INVALID_TOKEN);
     }
-    let wrong = client.error("Auth/Authenticate", pb("bob").with(2, "wrong")).await;
+    let wrong = client.error("Auth/Authenticate", pb("bob").with(auth::PASSWORD, "wrong")).await;
     assert_eq!(wrong, "3 etcdserver: authentication failed, invalid user ID or password");
     assert!(metric(dev.http, "holdfast_http_unauthorized_total{reason=\"credentials\"}") >= 43);
 }
@@ -78,30 +78,30 @@ async fn one_grant_protects_a_key_in_both_apis() {
         let body = format!(r#"{{"key":"{}"}}"#, base64(key));
         assert_eq!(http_with(dev.http, "POST", "/v3/kv/put", &[&bare], body.as_bytes()).0, status);
     }
-    assert_eq!(bob.ok("KV/Range", pb("app/").with(2, "app0")).await.int(4), 1);
-    let (lease, none) = (root.lease().await, Pb::default);
-    root.ok("KV/Put", pb("secret").with_int(3, lease)).await;
+    assert_eq!(bob.ok("KV/Range", pb("app/").with(range::END, "app0")).await.int(range::COUNT), 1);
+    let lease = root.lease().await;
+    root.ok("KV/Put", pb("secret").with_int(put::LEASE, lease)).await;
     for (method, request) in [
-        ("KV/Range", pb("app/").with(2, "app1")),
-        ("KV/DeleteRange", pb("app/").with(2, [0])),
-        ("KV/Txn", pb(none().with(3, "secret"))),
-        ("KV/Txn", none().with(3, none().with(4, none().with(2, pb(pb("secret")))))),
+        ("KV/Range", pb("app/").with(range::END, "app1")),
+        ("KV/DeleteRange", pb("app/").with(delete::END, [0])),
+        ("KV/Txn", txn::COMPARE.of(compare::KEY.of("secret"))),
+        ("KV/Txn", txn::FAILURE.of(op::TXN.of(txn::SUCCESS.of(op::RANGE.of(pb("secret")))))),
         ("KV/Compact", number(1)),
         ("Lease/LeaseRevoke", number(lease)),
-        ("Lease/LeaseTimeToLive", number(lease).with_int(2, 1)),
+        ("Lease/LeaseTimeToLive", number(lease).with_int(ttl::WITH_KEYS, 1)),
         ("Lock/Lock", pb("secret")),
         ("Lock/Unlock", pb("secret")),
         ("Election/Observe", pb("secret")),
     ] {
         assert_eq!(bob.error(method, request).await, DENIED, "{method}");
     }
-    let mut rejected = bob.open("Watch/Watch", pb(everything()).framed()).await;
+    let mut rejected = bob.open("Watch/Watch", watch::CREATE.of(everything()).framed()).await;
     let mut revoked = bob.watch(pb("app/a")).await;
     administer(&dir.path().join("n1"), "role set app --grant read:keys:other");
     root.put("app/a", "unseen").await;
     for response in [rejected.next().await, revoked.next().await] {
-        assert_eq!((response.int(4), response.all(11).len()), (1, 0));
-        assert!(response.text(6).ends_with("permission denied"));
+        assert_eq!((response.int(watch::CANCELED), response.all(watch::EVENTS).len()), (1, 0));
+        assert!(response.text(watch::CANCEL_REASON).ends_with("permission denied"));
     }
 }
 
@@ -125,13 +125,14 @@ async fn range_deletes_and_denied_requests_are_audited() {
     let (dir, _dev, client) = with_users().await;
     let bob = log_in(&client, "bob").await;
     bob.put("app/a", "").await;
-    bob.ok("KV/DeleteRange", pb("app/").with(2, "app0")).await;
+    bob.ok("KV/DeleteRange", pb("app/").with(delete::END, "app0")).await;
     bob.put("app/b", "").await;
     // These ranges are empty, and fill the space that a line has for the request.
-    let padding = |end| pb(format!("app/{:x<200}", "")).with(2, format!("app/{end:y<200}"));
-    let ranges = [padding("y"), padding("z"), pb("app/b").with(2, "app/c")];
-    let txn = ranges.iter().fold(Pb::default(), |txn, it| txn.with(2, Pb::default().with(3, it)));
-    bob.ok("KV/Txn", txn).await;
+    let padding =
+        |end| pb(format!("app/{:x<200}", "")).with(delete::END, format!("app/{end:y<200}"));
+    let ranges = [padding("y"), padding("z"), pb("app/b").with(delete::END, "app/c")];
+    let add = |all: Pb, it| all.with(txn::SUCCESS, op::DELETE.of(it));
+    bob.ok("KV/Txn", ranges.iter().fold(Pb::default(), add)).await;
     assert_eq!(bob.error("KV/Put", pb("secret")).await, DENIED);
     for (file, expected) in [
         ("audit.jsonl", r#""did":"delete keys from app/ to app0","detail":"1 deleted"#),
@@ -154,16 +155,17 @@ async fn reserved_keys_are_invisible_and_survive_a_delete_of_everything() {
     let bob = log_in(&client, "bob").await;
     for key in ["A", "z"] {
         root.put(key, "").await;
-        let keys: Vec<_> = watch.next().await.all(11).iter().map(|it| it.get(2).text(1)).collect();
+        let events = watch.next().await.all(watch::EVENTS);
+        let keys: Vec<_> = events.iter().map(|it| it.get(event::KV).text(kv::KEY)).collect();
         assert_eq!(keys, [key]);
     }
     for key in ["_holdfast/access/users/bob", "_holdfast/mvcc/head"] {
-        assert_eq!(root.ok("KV/Range", pb(key)).await.int(4), 0);
-        assert_eq!(root.ok("KV/DeleteRange", pb(key)).await.int(2), 0);
+        assert_eq!(root.ok("KV/Range", pb(key)).await.int(range::COUNT), 0);
+        assert_eq!(root.ok("KV/DeleteRange", pb(key)).await.int(delete::DELETED), 0);
         assert!(root.error("KV/Put", pb(key)).await.contains("reserved"));
     }
-    assert_eq!(root.ok("KV/Range", everything()).await.int(4), 2);
-    assert_eq!(root.ok("KV/DeleteRange", everything()).await.int(2), 2);
+    assert_eq!(root.ok("KV/Range", everything()).await.int(range::COUNT), 2);
+    assert_eq!(root.ok("KV/DeleteRange", everything()).await.int(delete::DELETED), 2);
     bob.put("app/a", "").await;
     assert_eq!(client.error("KV/Range", pb("a")).await, NO_USER);
 }
@@ -194,7 +196,7 @@ async fn a_lock_that_fails_while_it_waits_does_not_claim_to_have_had_no_effect()
     let waiter = tokio::task::spawn_blocking(lock);
     root.until_count(2).await;
     administer(&dir.path().join("n1"), "user password bob");
-    root.ok("Lock/Unlock", pb(held.get(2))).await;
+    root.ok("Lock/Unlock", pb(held.get(lock::KEY))).await;
     let (status, body) = waiter.await.expect("no panic");
     assert!(status == 401 && !body.contains("may_commit"), "{status} {body}");
 }
@@ -203,7 +205,7 @@ async fn a_lock_that_fails_while_it_waits_does_not_claim_to_have_had_no_effect()
 async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
     let (_dir, dev) = start();
     let client = Grpc::connect(dev.http).await;
-    let error = client.error("Auth/Authenticate", pb("bob").with(2, PASSWORD)).await;
+    let error = client.error("Auth/Authenticate", pb("bob").with(auth::PASSWORD, PASSWORD)).await;
     assert_eq!(error, "9 etcdserver: authentication is not enabled");
     let page = ["origin: http://other.example", "content-type: text/plain"];
     assert_eq!(http_with(dev.http, "POST", "/v3/kv/put", &page, br#"{"key":"YQ=="}"#).0, 403);
@@ -279,7 +281,8 @@ async fn a_certificate_names_a_user_in_every_protocol() {
 
     let bob = connect(dir, port, Some("bob")).await;
     bob.put("app/a", vec![7; 1 << 20]).await;
-    assert_eq!(bob.ok("KV/Range", pb("app/a")).await.get(2).get(5).0.len(), 1 << 20);
+    let record = bob.ok("KV/Range", pb("app/a")).await.get(range::KVS);
+    assert_eq!(record.get(kv::VALUE).0.len(), 1 << 20);
     assert_eq!(bob.error("KV/Put", pb("secret")).await, DENIED);
     for (client, expected) in [
         (bob.with("token", "bob"), INVALID_TOKEN),

@@ -2,7 +2,7 @@
 
 use crate::common::{http, kill};
 use crate::etcd::lines;
-use crate::etcd_client::{Grpc, Pb, everything, number, pb};
+use crate::etcd_client::*;
 use crate::history::enable;
 use crate::history_keys::start;
 use crate::http2::small;
@@ -16,17 +16,17 @@ async fn requests_are_served_up_to_their_limits() {
     let client = Grpc::connect(dev.http).await;
     let value = vec![7; REQUEST_BYTES_MAX - 1];
     join_all(["a", "b", "c", "d"].map(|key| client.put(key, &value))).await;
-    let records = client.ok("KV/Range", everything()).await.all(2);
-    assert!(records.len() == 4 && records.iter().all(|record| record.get(5).0 == value));
+    let records = client.ok("KV/Range", everything()).await.all(range::KVS);
+    assert!(records.len() == 4 && records.iter().all(|it| it.get(kv::VALUE).0 == value));
     for length in [REQUEST_BYTES_MAX, 8 << 20] {
-        let error = client.error("KV/Put", pb("a").with(2, vec![7; length])).await;
+        let error = client.error("KV/Put", pb("a").with(put::VALUE, vec![7; length])).await;
         assert_eq!(error, "3 etcdserver: request is too large");
     }
     client.put(&"k".repeat(KEY_MAX), "").await;
     assert!(client.error("KV/Put", pb("k".repeat(KEY_MAX + 1))).await.contains("at most 4096"));
 
-    let wrap = |txn, _| Pb::default().with(2, Pb::default().with(4, txn));
-    let nested = |levels| (1..levels).fold(Pb::default().with(2, pb(pb("none"))), wrap);
+    let wrap = |txn, _| txn::SUCCESS.of(op::TXN.of(txn));
+    let nested = |levels| (1..levels).fold(txn::SUCCESS.of(op::RANGE.of(pb("none"))), wrap);
     client.ok("KV/Txn", nested(DEPTH_MAX)).await;
     for txn in [nested(DEPTH_MAX + 1), nested(5000), Pb([0x12, 0].repeat(1 << 20))] {
         assert_eq!(
@@ -55,16 +55,17 @@ async fn malformed_requests_change_nothing_and_keep_the_connection() {
             assert!(error.starts_with(expected), "{method} {body:?}: {error}");
         }
     }
-    assert!(client.error("KV/Txn", pb(number(9).with(3, "a"))).await.starts_with("3 "));
-    let mut before_all = client.watch(pb("a").with_int(3, i64::MIN)).await;
-    assert!(before_all.next().await.int(5) > 0, "it is compacted");
-    client.watch(pb("a").with_int(3, i64::MAX)).await;
+    let unknown = Pb::default().with_int(compare::RESULT, 9).with(compare::KEY, "a");
+    assert!(client.error("KV/Txn", txn::COMPARE.of(unknown)).await.starts_with("3 "));
+    let mut before_all = client.watch(pb("a").with_int(create::START_REVISION, i64::MIN)).await;
+    assert!(before_all.next().await.int(watch::COMPACT_REVISION) > 0, "it is compacted");
+    client.watch(pb("a").with_int(create::START_REVISION, i64::MAX)).await;
 
     for body in ["{", "[]", r#"{"key":"!"}"#, r#"{"key":"YQ==","lease":1.5}"#, &"[".repeat(9999)] {
         assert_eq!(http(dev.http, "POST", "/v3/kv/put", body.as_bytes()).0, 400, "{body:.40}");
     }
     assert_eq!(http(dev.http, "GET", "/v3/kv/put", br#"{"key":"YQ=="}"#).0, 405);
-    assert_eq!(client.ok("KV/Range", everything()).await.int(4), 0);
+    assert_eq!(client.ok("KV/Range", everything()).await.int(range::COUNT), 0);
 }
 
 #[tokio::test]
@@ -75,7 +76,8 @@ async fn one_connection_carries_a_thousand_watches_and_a_burst_of_renewals() {
     let watches = join_all((0..1000).map(|_| client.watch(pb("a")))).await;
     let before = client.put("a", "").await;
     for mut watch in watches {
-        assert_eq!(watch.next().await.get(11).get(2).int(3), before);
+        let event = watch.next().await.get(watch::EVENTS);
+        assert_eq!(event.get(event::KV).int(kv::MOD_REVISION), before);
     }
     let renewal = number(client.lease().await).framed();
     let (requests, mut responses) = client.duplex("Lease/LeaseKeepAlive").await;
@@ -85,7 +87,7 @@ async fn one_connection_carries_a_thousand_watches_and_a_burst_of_renewals() {
         }
     });
     for _ in 0..RENEWALS {
-        assert_eq!(responses.next().await.int(3), 600);
+        assert_eq!(responses.next().await.int(lease::TTL), 600);
     }
     assert_eq!(responses.end().await, "0 ");
     let together = number(client.lease().await).framed().repeat(100);
@@ -120,11 +122,11 @@ async fn watches_leave_room_for_other_calls_and_end_when_the_node_stops() {
         lines
     });
     streams.push(client.watch(pb("a")).await);
-    let error = client.error("Watch/Watch", pb(pb("a"))).await;
+    let error = client.error("Watch/Watch", watch::CREATE.of(pb("a"))).await;
     assert!(error.starts_with("14 this node has reached its limit of 64 watches"), "{error}");
     let (requests, mut renewals) = client.duplex("Lease/LeaseKeepAlive").await;
     requests.send(number(client.lease().await).framed()).await.expect("an open stream");
-    assert_eq!(renewals.next().await.int(3), 600);
+    assert_eq!(renewals.next().await.int(lease::TTL), 600);
     assert_eq!(http(port, "PUT", "/v1/kv/b", b"").0, 200);
 
     kill(node.pid(), Signal::TERM);

@@ -1,7 +1,7 @@
 //! What etcd's operators rely on: health checks, defragmentation and metrics.
 
 use crate::common::{Cluster, eventually, http, metric};
-use crate::etcd_client::{Grpc, Pb, everything, pb};
+use crate::etcd_client::*;
 use crate::history::enable;
 use crate::history_keys::start;
 use crate::monitoring::{labelled, samples};
@@ -19,17 +19,18 @@ async fn health_checks_tell_a_lost_quorum_from_a_dead_node() {
     let get = |path: &str| http(port, "GET", path, b"");
     let client = Grpc::connect(port).await;
     let mut watch = client.open("Health/Watch", Pb::default().framed()).await;
-    while watch.next().await.int(1) != SERVING {}
+    while watch.next().await.int(health::STATUS) != SERVING {}
     assert!(client.error("Health/Check", pb("other")).await.starts_with("5 "));
-    assert_eq!(client.open("Health/Watch", pb("other").framed()).await.next().await.int(1), 3);
+    let unknown = client.open("Health/Watch", pb("other").framed()).await.next().await;
+    assert_eq!(unknown.int(health::STATUS), 3);
     let verbose = eventually("ready", || Some(get("/readyz?verbose")).filter(|it| it.0 == 200));
     assert!(verbose.1.ends_with("[+]linearizable_read ok\nok\n"), "{verbose:?}");
 
     trio.kill(1);
     trio.kill(2);
-    while watch.next().await.int(1) != NOT_SERVING {}
+    while watch.next().await.int(health::STATUS) != NOT_SERVING {}
     eventually("no leader", || (get("/health").0 == 503).then_some(()));
-    assert_eq!(client.ok("Health/Check", Pb::default()).await.int(1), NOT_SERVING);
+    assert_eq!(client.ok("Health/Check", Pb::default()).await.int(health::STATUS), NOT_SERVING);
     assert!(get("/metrics").1.contains("\netcd_server_has_leader 0\n"));
     for (path, status) in [
         ("/health?exclude=NOSPACE&serializable=true", 200),
@@ -54,15 +55,15 @@ async fn defragment_replaces_the_store_file_of_an_idle_node_and_changes_no_key()
     // The copy takes more than one step.
     let mut revision = 0;
     for key in 0..6 {
-        let put = pb(format!("k{key}")).with(2, vec![key; 1 << 20]);
+        let put = pb(format!("k{key}")).with(put::VALUE, vec![key; 1 << 20]);
         revision = client.retried("KV/Put", put).await.revision();
     }
-    let records = client.ok("KV/Range", everything()).await.all(2);
+    let records = client.ok("KV/Range", everything()).await.all(range::KVS);
     let file = || std::fs::metadata(dir.path().join("n1/store/meta.redb")).expect("a store").ino();
     let before = file();
     assert_eq!(client.ok("Maintenance/Defragment", Pb::default()).await.revision(), revision);
     assert_ne!(file(), before);
-    assert!(client.ok("KV/Range", everything()).await.all(2) == records);
+    assert!(client.ok("KV/Range", everything()).await.all(range::KVS) == records);
 }
 
 #[tokio::test]
@@ -77,7 +78,7 @@ async fn every_etcd_metric_of_the_manual_is_exported_and_calls_are_counted_by_st
     write(port, "PUT", "/v1/kv/a", b"");
 
     let client = Grpc::connect(port).await;
-    client.ok("KV/Range", pb("a").with_int(7, 1)).await;
+    client.ok("KV/Range", pb("a").with_int(range::SERIALIZABLE, 1)).await;
     client.error("KV/Range", Pb::default()).await;
     client.error("Lease/LeaseKeepAlive", Pb(vec![0xff])).await;
     drop(client.watch(pb("a")).await);

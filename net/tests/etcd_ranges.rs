@@ -1,7 +1,7 @@
 //! Ranges and transactions over more data than one response or entry may hold.
 
 use crate::common::{Dev, PATIENCE, http, single};
-use crate::etcd_client::{Grpc, Pb, everything, pb};
+use crate::etcd_client::*;
 use crate::history::{base64, enable, parsed};
 use crate::history_keys::start;
 use futures_util::future::join_all;
@@ -25,7 +25,7 @@ async fn filled(count: u8) -> (TempDir, Dev, Grpc) {
 async fn fill(port: u16, count: u8) -> Grpc {
     let client = Grpc::connect(port).await;
     for n in 0..count {
-        client.retried("KV/Put", pb(key(n)).with(2, vec![n; MIB])).await;
+        client.retried("KV/Put", pb(key(n)).with(put::VALUE, vec![n; MIB])).await;
     }
     client
 }
@@ -33,22 +33,26 @@ async fn fill(port: u16, count: u8) -> Grpc {
 /// The number that each value of a range consists of.
 fn numbers(response: &Pb) -> Vec<u8> {
     let number = |record: Pb| {
-        let value = record.get(5).0;
-        assert!(value == vec![value[0]; MIB] && record.text(1) == key(value[0]));
+        let value = record.get(kv::VALUE).0;
+        assert!(value == vec![value[0]; MIB] && record.text(kv::KEY) == key(value[0]));
         value[0]
     };
-    response.all(2).into_iter().map(number).collect()
+    response.all(range::KVS).into_iter().map(number).collect()
+}
+
+fn summary(page: &Pb) -> (Vec<u8>, i64, i64) {
+    (numbers(page), page.int(range::MORE), page.int(range::COUNT))
 }
 
 #[tokio::test]
 async fn a_range_of_more_than_64_mib_is_listed_in_pages_or_whole() {
     let (_dir, dev, client) = filled(66).await;
-    let first = client.ok("KV/Range", everything().with_int(3, 10_000)).await;
-    assert_eq!((numbers(&first), first.int(3), first.int(4)), ((0..63).collect(), 1, 66));
+    let first = client.ok("KV/Range", everything().with_int(range::LIMIT, 10_000)).await;
+    assert_eq!(summary(&first), ((0..63).collect(), 1, 66));
     client.ok("KV/DeleteRange", pb(key(64))).await;
-    let rest = pb(key(62) + "\0").with(2, [0]).with_int(3, 10_000).with_int(4, first.revision());
-    let rest = client.ok("KV/Range", rest).await;
-    assert_eq!((numbers(&rest), rest.int(3), rest.int(4)), (vec![63, 64, 65], 0, 3));
+    let rest = pb(key(62) + "\0").with(range::END, [0]).with_int(range::LIMIT, 10_000);
+    let rest = client.ok("KV/Range", rest.with_int(range::REVISION, first.revision())).await;
+    assert_eq!(summary(&rest), (vec![63, 64, 65], 0, 3));
 
     // The last key changes while the response is being sent.
     let mut sending = client.open("KV/Range", everything().framed()).await;
@@ -56,7 +60,8 @@ async fn a_range_of_more_than_64_mib_is_listed_in_pages_or_whole() {
     let (whole, written) = tokio::join!(sending.next(), writer.put("k65", "new"));
     assert_eq!(sending.end().await, "0 ");
     assert_eq!(numbers(&whole), (0..64).chain([65]).collect::<Vec<_>>());
-    assert!((whole.int(3), whole.int(4)) == (0, 65) && whole.revision() < written);
+    assert_eq!((whole.int(range::MORE), whole.int(range::COUNT)), (0, 65));
+    assert!(whole.revision() < written);
 
     let request = json!({ "key": "AA==", "range_end": "AA==", "revision": first.revision() });
     let whole = parsed(http(dev.http, "POST", "/v3/kv/range", request.to_string().as_bytes()));
@@ -65,7 +70,7 @@ async fn a_range_of_more_than_64_mib_is_listed_in_pages_or_whole() {
 
     // The first connection may have timed out while the request above blocked this thread.
     let client = Grpc::connect(dev.http).await;
-    let error = client.error("KV/Range", everything().with_int(5, 2)).await;
+    let error = client.error("KV/Range", everything().with_int(range::SORT_ORDER, 2)).await;
     assert!(error.starts_with("8 ") && error.contains("set a limit"), "{error}");
 }
 
@@ -73,12 +78,13 @@ async fn a_range_of_more_than_64_mib_is_listed_in_pages_or_whole() {
 async fn large_responses_wait_for_memory_instead_of_failing() {
     let (_dir, _dev, client) = filled(33).await;
     for response in join_all([(); 3].map(|()| client.retried("KV/Range", everything()))).await {
-        assert_eq!(response.int(4), 33);
+        assert_eq!(response.int(range::COUNT), 33);
     }
-    let (read, write) = (pb(pb(key(0)).with(2, key(3))), Pb::default().with(2, pb("other")));
-    let txn = Pb::default().with(2, write).with(2, read);
+    let (read, write) =
+        (op::RANGE.of(pb(key(0)).with(range::END, key(3))), op::PUT.of(pb("other")));
+    let txn = txn::SUCCESS.of(write).with(txn::SUCCESS, read);
     for response in join_all((0..40).map(|_| client.retried("KV/Txn", txn.clone()))).await {
-        assert_eq!(numbers(&response.get(3).get(1)), [0, 1, 2]);
+        assert_eq!(numbers(&response.get(txn::RESPONSES).get(op::RANGE)), [0, 1, 2]);
     }
 }
 
@@ -90,8 +96,8 @@ async fn a_page_is_served_while_other_clients_hold_the_bulk_budget() {
     let client = fill(port, 20).await;
     let unread = async |()| Grpc::connect(port).await.open("KV/Range", everything().framed()).await;
     let _slow = join_all([(); 2].map(unread)).await;
-    let page = client.retried("KV/Range", everything().with_int(3, 10)).await;
-    assert_eq!((numbers(&page), page.int(3), page.int(4)), ((0..10).collect(), 1, 20));
+    let page = client.retried("KV/Range", everything().with_int(range::LIMIT, 10)).await;
+    assert_eq!(summary(&page), ((0..10).collect(), 1, 20));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! With history on, a node whose store cannot grow still serves reads, renewals and expiry.
 
 use crate::common::{PATIENCE, eventually, http, single, single_after};
-use crate::etcd_client::{Grpc, number, pb};
+use crate::etcd_client::*;
 use crate::history::{enable, parsed};
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -21,12 +21,12 @@ fn transact(port: u16, operations: impl Iterator<Item = Value>) {
 
 /// Returns the TTL.
 async fn renew(client: &Grpc, lease: i64) -> i64 {
-    client.ok("Lease/LeaseKeepAlive", number(lease)).await.int(3)
+    client.ok("Lease/LeaseKeepAlive", number(lease)).await.int(lease::TTL)
 }
 
 async fn leased_key(client: &Grpc, key: &str, ttl: i64) -> i64 {
-    let lease = client.ok("Lease/LeaseGrant", number(ttl)).await.int(2);
-    client.ok("KV/Put", pb(key).with_int(3, lease)).await;
+    let lease = client.ok("Lease/LeaseGrant", number(ttl)).await.int(lease::ID);
+    client.ok("KV/Put", pb(key).with_int(put::LEASE, lease)).await;
     lease
 }
 
@@ -73,7 +73,7 @@ async fn a_write_that_is_larger_than_the_store_can_grow_blocks_no_read() {
     let lease = leased_key(&client, "precious", 600).await;
     let until = Instant::now() + PATIENCE;
     let rejection = loop {
-        match client.call("KV/Put", pb("large").with(2, vec![7; 1 << 20])).await {
+        match client.call("KV/Put", pb("large").with(put::VALUE, vec![7; 1 << 20])).await {
             // A large write can time out on a busy disk.
             Err(why) if !why.starts_with("14 ") => break why,
             _ => assert!(Instant::now() < until, "the store never filled: {}", node.text()),
@@ -93,7 +93,7 @@ async fn a_lease_cannot_be_renewed_right_after_its_end() {
     let client = Grpc::connect(port).await;
     let is_renewed = async |turn: u64| {
         tokio::time::sleep(std::time::Duration::from_millis(40 * turn)).await;
-        let lease = client.ok("Lease/LeaseGrant", number(2)).await.int(2);
+        let lease = client.ok("Lease/LeaseGrant", number(2)).await.int(lease::ID);
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         renew(&client, lease).await > 0
     };

@@ -3,7 +3,7 @@
 use crate::admission::{RIGHTS, User, audited, is_forbidden};
 use crate::common::{Dev, PATIENCE, metric};
 use crate::etcd_access::{DENIED, administer, log_in, with_users};
-use crate::etcd_client::{Grpc, Pb, number, pb};
+use crate::etcd_client::*;
 use crate::history::base64;
 use holdfast_client::Level;
 use tempfile::TempDir;
@@ -23,7 +23,7 @@ async fn start() -> (TempDir, Dev, Grpc, User) {
 async fn lease_of(client: &Grpc, keys: &[&str]) -> i64 {
     let lease = client.lease().await;
     for key in keys {
-        client.ok("KV/Put", pb(key).with_int(3, lease)).await;
+        client.ok("KV/Put", pb(key).with_int(put::LEASE, lease)).await;
     }
     lease
 }
@@ -33,15 +33,15 @@ async fn a_reader_cannot_extend_or_capture_a_lease() {
     let (dir, dev, grpc, viewer) = start().await;
     let bob = log_in(&grpc, "bob").await;
     let (lease, before) = (lease_of(&bob, &["app/a"]).await, metric(dev.http, RIGHTS));
-    let (none, put) = (Pb::default, pb("own/x").with_int(3, lease));
+    let put = pb("own/x").with_int(put::LEASE, lease);
     for (method, request) in [
         ("Lease/LeaseKeepAlive", number(lease)),
         ("Lease/LeaseRevoke", number(lease)),
         ("KV/Put", put.clone()),
-        ("KV/Txn", none().with(2, none().with(2, &put))),
-        ("KV/Txn", none().with(3, none().with(4, none().with(3, none().with(2, &put))))),
-        ("Lock/Lock", pb("own/lock").with_int(2, lease)),
-        ("Election/Campaign", pb("own/office").with_int(2, lease)),
+        ("KV/Txn", txn::SUCCESS.of(op::PUT.of(&put))),
+        ("KV/Txn", txn::FAILURE.of(op::TXN.of(txn::FAILURE.of(op::PUT.of(&put))))),
+        ("Lock/Lock", pb("own/lock").with_int(lock::LEASE, lease)),
+        ("Election/Campaign", pb("own/office").with_int(campaign::LEASE, lease)),
     ] {
         assert_eq!(viewer.grpc.error(method, request).await, DENIED, "{method}");
     }
@@ -59,9 +59,10 @@ async fn a_reader_cannot_extend_or_capture_a_lease() {
     assert!(is_forbidden(&viewer.binary.renew("app/a", modified, PATIENCE).await));
     assert_eq!(viewer.http("PUT", &format!("/v1/kv/app/a?renew={modified}&ttl_ms=9"), "").0, 403);
 
-    let listed = viewer.grpc.ok("Lease/LeaseTimeToLive", number(lease).with_int(2, 1)).await;
-    assert_eq!(listed.all(5), [Pb(b"app/a".to_vec())]);
-    assert_eq!(bob.ok("Lease/LeaseKeepAlive", number(lease)).await.int(3), 600);
+    let request = number(lease).with_int(ttl::WITH_KEYS, 1);
+    let listed = viewer.grpc.ok("Lease/LeaseTimeToLive", request).await;
+    assert_eq!(listed.all(ttl::KEYS), [Pb(b"app/a".to_vec())]);
+    assert_eq!(bob.ok("Lease/LeaseKeepAlive", number(lease)).await.int(lease::TTL), 600);
     bob.ok("Lease/LeaseRevoke", number(lease)).await;
 }
 
@@ -71,15 +72,15 @@ async fn every_key_of_a_lease_counts_wherever_it_sorts() {
     let (root, viewer) = (log_in(&grpc, "root").await, viewer.grpc);
     let lease = lease_of(&viewer, &["m", "own/", "own/1", "own/2", "z/1"]).await;
     for foreign in ["a", "m\0", "own", "own0", "z0"] {
-        assert_eq!(viewer.ok("Lease/LeaseKeepAlive", number(lease)).await.int(3), 600);
-        root.ok("KV/Put", pb(foreign).with_int(3, lease)).await;
+        assert_eq!(viewer.ok("Lease/LeaseKeepAlive", number(lease)).await.int(lease::TTL), 600);
+        root.ok("KV/Put", pb(foreign).with_int(put::LEASE, lease)).await;
         assert_eq!(viewer.error("Lease/LeaseKeepAlive", number(lease)).await, DENIED, "{foreign}");
         // `ignore_lease` attaches nothing.
-        viewer.ok("KV/Put", pb("m").with_int(6, 1)).await;
+        viewer.ok("KV/Put", pb("m").with_int(put::IGNORE_LEASE, 1)).await;
         root.ok("KV/DeleteRange", pb(foreign)).await;
     }
     viewer.ok("Lease/LeaseRevoke", number(lease)).await;
-    assert_eq!(viewer.ok("Lease/LeaseKeepAlive", number(lease)).await.int(3), 0);
+    assert_eq!(viewer.ok("Lease/LeaseKeepAlive", number(lease)).await.int(lease::TTL), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +91,7 @@ async fn a_foreign_lease_ends_a_stream_after_the_other_renewals() {
     let requests = [number(foreign).framed(), number(own).framed()].concat();
     let mut responses = viewer.grpc.open("Lease/LeaseKeepAlive", requests).await;
     let renewed = responses.next().await;
-    assert_eq!((renewed.int(2), renewed.int(3)), (own, 600));
+    assert_eq!((renewed.int(lease::ID), renewed.int(lease::TTL)), (own, 600));
     assert_eq!(responses.end().await, DENIED);
 }
 
@@ -100,8 +101,9 @@ async fn listing_leases_takes_the_right_to_read_their_keys() {
     let (bob, viewer) = (log_in(&grpc, "bob").await, viewer.grpc);
     lease_of(&bob, &["app/a"]).await;
     let lease = lease_of(&viewer, &["own/a"]).await;
-    assert_eq!(viewer.ok("Lease/LeaseLeases", Pb::default()).await.all(2).len(), 2);
+    assert_eq!(viewer.ok("Lease/LeaseLeases", Pb::default()).await.all(leases::LEASES).len(), 2);
     assert_eq!(bob.error("Lease/LeaseLeases", Pb::default()).await, DENIED);
-    assert_eq!(bob.error("Lease/LeaseTimeToLive", number(lease).with_int(2, 1)).await, DENIED);
-    assert_eq!(bob.ok("Lease/LeaseTimeToLive", number(lease)).await.int(4), 600);
+    let request = number(lease).with_int(ttl::WITH_KEYS, 1);
+    assert_eq!(bob.error("Lease/LeaseTimeToLive", request).await, DENIED);
+    assert_eq!(bob.ok("Lease/LeaseTimeToLive", number(lease)).await.int(ttl::GRANTED), 600);
 }

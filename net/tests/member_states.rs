@@ -4,7 +4,7 @@ use crate::common::{
     Cluster, address, binary, command, eventually, holdfast, http, kill, stdout, wait_not_ready,
 };
 use crate::etcd::lines;
-use crate::etcd_client::{Grpc, pb};
+use crate::etcd_client::*;
 use crate::history::enable;
 use crate::prerequisite;
 use crate::users::done;
@@ -174,6 +174,7 @@ async fn no_state_of_one_member_fails_a_request_or_repeats_a_write() {
         assert!(status.starts_with(r#"{"leader":"n1""#), "{status}");
 
         let stored = Grpc::connect(trio.port).await.ok("KV/Range", pb(state)).await;
-        assert_eq!(stored.get(2).int(4), WRITES + 2, "the version counts the writes");
+        let version = stored.get(range::KVS).int(kv::VERSION);
+        assert_eq!(version, WRITES + 2, "the version counts the writes");
     }
 }

@@ -3,7 +3,7 @@
 use crate::common::{
     PATIENCE, Process, binary, eventually, holdfast, http, http_with, json, kill, stderr,
 };
-use crate::etcd_client::{Grpc, Pb, pb};
+use crate::etcd_client::*;
 use crate::history::{cli, enable};
 use crate::http2::small;
 use crate::released::lone;
@@ -37,29 +37,35 @@ fn import(image: &Path, data: &Path) -> Output {
 /// Returns the revision of a new write.
 async fn continues_after(port: u16, kept: i64, lost: &[i64]) -> i64 {
     let client = Grpc::connect(port).await;
-    let at = |revision| pb("k").with_int(4, revision);
+    let at = |revision| pb("k").with_int(range::REVISION, revision);
+    let since = |revision| pb("k").with_int(create::START_REVISION, revision);
     let restored = client.ok("KV/Range", pb("k")).await.revision();
     assert!(lost.iter().all(|seen| *seen < restored), "{restored} is not after {lost:?}");
-    let mut current = client.watch(pb("k").with_int(3, restored)).await;
+    let mut current = client.watch(since(restored)).await;
     let written = client.put("k", "new").await;
-    assert_eq!(current.next().await.get(11).get(2).int(3), written);
+    let event = current.next().await.get(watch::EVENTS);
+    assert_eq!(event.get(event::KV).int(kv::MOD_REVISION), written);
     assert!(written > restored && written < 10_i64.pow(14));
     for revision in [kept, restored] {
-        assert_eq!(client.ok("KV/Range", at(revision)).await.get(2).text(5), "old");
+        let record = client.ok("KV/Range", at(revision)).await.get(range::KVS);
+        assert_eq!(record.text(kv::VALUE), "old");
     }
     for &seen in lost {
         assert!(client.error("KV/Range", at(seen)).await.contains("compacted"));
-        let writing = Pb::default().with(2, pb(at(seen))).with(2, Pb::default().with(2, pb("x")));
+        let writing =
+            txn::SUCCESS.of(op::RANGE.of(at(seen))).with(txn::SUCCESS, op::PUT.of(pb("x")));
         assert!(client.error("KV/Txn", writing).await.contains("compacted"));
-        let ended = client.watch(pb("k").with_int(3, seen + 1)).await.next().await;
-        assert_eq!((ended.int(4), ended.int(5)), (1, restored), "a watch after {seen}");
+        let ended = client.watch(since(seen + 1)).await.next().await;
+        let ended = (ended.int(watch::CANCELED), ended.int(watch::COMPACT_REVISION));
+        assert_eq!(ended, (1, restored), "a watch after {seen}");
         let etag = format!("If-Match: \"{seen}\"");
         assert_eq!(http_with(port, "PUT", "/v1/kv/k", &[&etag], b"stale").0, 412);
         assert_eq!(http(port, "GET", &format!("/v1/watch?from={seen}"), b"").0, 410);
     }
-    let mut earlier = client.watch(pb("k").with_int(3, kept)).await;
-    assert_eq!(earlier.next().await.get(11).get(2).text(5), "old");
-    assert_eq!(earlier.next().await.int(5), restored, "no watch continues across a restore");
+    let mut earlier = client.watch(since(kept)).await;
+    assert_eq!(earlier.next().await.get(watch::EVENTS).get(event::KV).text(kv::VALUE), "old");
+    let compacted = earlier.next().await.int(watch::COMPACT_REVISION);
+    assert_eq!(compacted, restored, "no watch continues across a restore");
     written
 }
 
@@ -129,8 +135,8 @@ async fn snapshot(client: &Grpc) -> Vec<u8> {
     let mut file = Vec::new();
     loop {
         let response = responses.next().await;
-        file.extend(response.get(3).0);
-        if response.int(2) == 0 {
+        file.extend(response.get(snapshot::BLOB).0);
+        if response.int(snapshot::REMAINING_BYTES) == 0 {
             assert_eq!(responses.end().await, "0 ");
             return file;
         }
@@ -162,7 +168,8 @@ async fn a_snapshot_saved_through_etcds_api_is_verified_and_imported() {
     done(&holdfast(&["snapshot", "inspect", text(&saved)]));
     done(&import(&saved, &restored));
     let (_node, port) = lone(&restored);
-    assert!(Grpc::connect(port).await.ok("KV/Range", pb("k")).await.get(2).text(5) == value);
+    let record = Grpc::connect(port).await.ok("KV/Range", pb("k")).await.get(range::KVS);
+    assert!(record.text(kv::VALUE) == value);
 }
 
 #[test]

@@ -1,122 +1,16 @@
-//! The part of etcd's protocol that the benchmarks need: five gRPC calls, with the field numbers of its
-//! `rpc.proto`. Nothing is generated, so no protocol compiler is needed.
+//! The calls of etcd's API that the benchmarks need.
 
-use super::grpc::{AnyError, Connection, Responses, frame};
 use crate::error::CompareError;
 use bytes::Bytes;
-use h2::SendStream;
-use prost::Message;
+use holdfast_grpc::{AnyError, Connection, Pb, Responses};
+use holdfast_grpc::{create, event, header, kv, op, put, range, response, status, txn, watch};
 use std::ops::Range;
+use std::time::Duration;
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
-
-#[derive(Clone, PartialEq, Message)]
-struct PutRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RequestOp {
-    #[prost(message, optional, tag = "2")]
-    put: Option<PutRequest>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TxnRequest {
-    #[prost(message, repeated, tag = "2")]
-    success: Vec<RequestOp>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TxnResponse {
-    #[prost(message, repeated, tag = "3")]
-    responses: Vec<()>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RangeRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    end: Bytes,
-    #[prost(uint32, tag = "3")]
-    limit: u32,
-    #[prost(uint64, tag = "4")]
-    revision: u64,
-    #[prost(bool, tag = "7")]
-    serializable: bool,
-    #[prost(bool, tag = "9")]
-    count_only: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Pair {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RangeResponse {
-    #[prost(message, required, tag = "1")]
-    header: Header,
-    #[prost(message, repeated, tag = "2")]
-    pairs: Vec<Pair>,
-    #[prost(bool, tag = "3")]
-    more: bool,
-    #[prost(uint32, tag = "4")]
-    count: u32,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct WatchCreate {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct WatchRequest {
-    #[prost(message, required, tag = "1")]
-    create: WatchCreate,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Event {
-    #[prost(message, required, tag = "2")]
-    pair: Pair,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct WatchResponse {
-    #[prost(bool, tag = "3")]
-    created: bool,
-    #[prost(bool, tag = "4")]
-    canceled: bool,
-    #[prost(string, tag = "6")]
-    reason: String,
-    #[prost(message, repeated, tag = "11")]
-    events: Vec<Event>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Header {
-    #[prost(uint64, tag = "2")]
-    member: u64,
-    #[prost(uint64, tag = "3")]
-    revision: u64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct StatusResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(uint64, tag = "4")]
-    leader: u64,
-}
+/// Large enough that flow control never delays a response.
+const WINDOW: u32 = 16 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A summary of one page of a range.
 pub(super) struct Page {
@@ -124,130 +18,131 @@ pub(super) struct Page {
     /// The number of keys in the whole range.
     pub(super) count: u32,
     /// The revision at which it was read.
-    pub(super) revision: u64,
+    pub(super) revision: i64,
     /// Where the next page starts, if there is one.
     pub(super) next: Option<Bytes>,
 }
 
 /// A stream of watchers.
-pub(super) struct Watch {
-    _requests: SendStream<Bytes>,
-    responses: Responses,
-}
+pub(super) struct Watch(Responses);
 
 impl Watch {
-    async fn next(&mut self) -> Result<WatchResponse, AnyError> {
-        Ok(self.responses.next().await?.ok_or("a watch ended")?)
-    }
-
     /// The value in the next response, which must have exactly one event.
     pub(super) async fn next_value(&mut self) -> Result<Bytes, AnyError> {
-        let response = self.next().await?;
-        match &response.events[..] {
-            [event] => Ok(event.pair.value.clone()),
-            _ => Err(format!("expected one event: {response:?}").into()),
+        let answer = self.0.message().await?;
+        match watch::EVENTS.all(&answer)?[..] {
+            [event] => Ok(answer.slice_ref(kv::VALUE.get(event::KV.get(event)?)?)),
+            _ => Err(format!("expected one event: {answer:?}").into()),
         }
     }
 }
 
-/// One connection to one member.
+/// One connection to one member. Clones share it until it fails; then each one reconnects.
 #[derive(Clone)]
 pub(super) struct Client(Connection);
 
+async fn open(url: &str) -> Result<Connection, AnyError> {
+    tokio::time::timeout(CONNECT_TIMEOUT, Connection::connect(url, [WINDOW; 2])).await?
+}
+
+fn put_request(key: &str, value: &str) -> Pb {
+    let empty = Pb(Vec::with_capacity(key.len() + value.len() + 32));
+    empty.with(put::KEY, key).with(put::VALUE, value)
+}
+
 impl Client {
-    /// Connects.
-    ///
-    /// # Errors
-    /// [`CompareError::Peer`].
     pub(super) async fn connect(url: &str) -> Result<Self, CompareError> {
-        let connection = Connection::open(url).await;
-        connection.map(Self).map_err(|e| CompareError::peer("etcd's API", "connect", e))
+        open(url).await.map(Self).map_err(|e| CompareError::peer("etcd's API", "connect", e))
     }
 
-    async fn call<R: Message + Default>(
+    async fn connection(&mut self) -> Result<&mut Connection, AnyError> {
+        if !self.0.ready().await {
+            self.0 = Box::pin(open(&self.0.origin.to_string())).await?;
+        }
+        Ok(&mut self.0)
+    }
+
+    async fn call<T>(
         &mut self,
         path: &'static str,
-        request: impl Message,
-    ) -> Result<R, CompareError> {
-        self.0.unary(path, &request).await.map_err(|e| CompareError::peer("etcd's API", path, e))
+        request: Pb,
+        read: impl FnOnce(&[u8]) -> Result<T, AnyError>,
+    ) -> Result<T, CompareError> {
+        let call = async { read(&self.connection().await?.unary(path, &request).await?) };
+        call.await.map_err(|e| CompareError::peer("etcd's API", path, e))
     }
 
     /// Writes; the answer comes once a majority has synced it.
     pub(super) async fn put(&mut self, key: String, value: String) -> Result<(), CompareError> {
-        let request = PutRequest { key: key.into(), value: value.into() };
-        self.call("/etcdserverpb.KV/Put", request).await
+        let read = |answer: &[u8]| Ok(response::HEADER.get(answer).map(drop)?);
+        self.call("/etcdserverpb.KV/Put", put_request(&key, &value), read).await
     }
 
     /// Writes all pairs in one transaction.
     pub(super) async fn put_all(&mut self, pairs: &[(String, String)]) -> Result<(), CompareError> {
-        let put = |(key, value): (String, String)| RequestOp {
-            put: Some(PutRequest { key: key.into(), value: value.into() }),
+        let puts = pairs.iter().map(|(key, value)| op::PUT.of(put_request(key, value)));
+        let request = puts.fold(Pb::default(), |all, put| all.with(txn::SUCCESS, put));
+        let read = |answer: &[u8]| match txn::RESPONSES.all(answer)?.len() {
+            count if count == pairs.len() => Ok(()),
+            count => Err(format!("{count} responses to {} puts", pairs.len()).into()),
         };
-        let request = TxnRequest { success: pairs.iter().cloned().map(put).collect() };
-        let answer: TxnResponse = self.call("/etcdserverpb.KV/Txn", request).await?;
-        if answer.responses.len() != pairs.len() {
-            let problem = format!("{} responses to {} puts", answer.responses.len(), pairs.len());
-            return Err(CompareError::peer("etcd", "write a transaction", problem));
-        }
-        Ok(())
+        self.call("/etcdserverpb.KV/Txn", request, read).await
     }
 
     /// Reads a key that must exist.
-    pub(super) async fn get(
-        &mut self,
-        key: String,
-        serializable: bool,
-    ) -> Result<(), CompareError> {
-        let request = RangeRequest { key: key.into(), serializable, ..RangeRequest::default() };
-        if self.call::<RangeResponse>(RANGE, request).await?.pairs.is_empty() {
-            return Err(CompareError::peer("etcd's API", RANGE, "a key is missing"));
-        }
-        Ok(())
+    pub(super) async fn get(&mut self, key: String, is_local: bool) -> Result<(), CompareError> {
+        let request = range::KEY.of(key).with_int(range::SERIALIZABLE, is_local.into());
+        let read = |answer: &[u8]| match range::KVS.get(answer)? {
+            [] => Err("a key is missing".into()),
+            _ => Ok(()),
+        };
+        self.call(RANGE, request, read).await
     }
 
     /// Reads keys and values linearizably. Revision 0 is the newest, and a limit of 0 only counts the keys.
     pub(super) async fn page(
         &mut self,
-        Range { start: key, end }: Range<Bytes>,
+        Range { start, end }: Range<Bytes>,
         limit: u32,
-        revision: u64,
+        revision: i64,
     ) -> Result<Page, CompareError> {
-        let count_only = limit == 0;
-        let request = RangeRequest { key, end, limit, revision, serializable: false, count_only };
-        let RangeResponse { header, pairs, more, count } = self.call(RANGE, request).await?;
-        Ok(Page {
-            keys: pairs.len(),
-            count,
-            revision: if revision == 0 { header.revision } else { revision },
-            next: pairs.last().filter(|_| more).map(|it| [&it.key[..], &[0]].concat().into()),
-        })
+        let request = range::KEY.of(start).with(range::END, end);
+        let request = request.with_int(range::LIMIT, limit.into());
+        let request = request.with_int(range::REVISION, revision);
+        let read = |answer: &[u8]| {
+            let (pairs, more) = (range::KVS.all(answer)?, range::MORE.int(answer)? != 0);
+            let last = pairs.last().filter(|_| more).map(|it| kv::KEY.get(it)).transpose()?;
+            let newest = header::REVISION.int(response::HEADER.get(answer)?)?;
+            Ok(Page {
+                keys: pairs.len(),
+                count: range::COUNT.int(answer)?.try_into()?,
+                revision: if revision == 0 { newest } else { revision },
+                next: last.map(|key| [key, &[0]].concat().into()),
+            })
+        };
+        self.call(RANGE, request.with_int(range::COUNT_ONLY, (limit == 0).into()), read).await
     }
 
     /// Opens a stream with this many watchers of one key, and waits until all are created.
-    pub(super) async fn watch(
-        &mut self,
-        key: &'static str,
-        watchers: usize,
-    ) -> Result<Watch, AnyError> {
-        let (response, mut requests) = self.0.start("/etcdserverpb.Watch/Watch").await?;
-        let request = frame(&WatchRequest { create: WatchCreate { key: key.into() } })?;
-        requests.send_data(request.repeat(watchers).into(), false)?;
-        let mut watch = Watch { _requests: requests, responses: Responses::of(response).await? };
+    pub(super) async fn watch(&mut self, key: &str, watchers: usize) -> Result<Watch, AnyError> {
+        let requests = watch::CREATE.of(create::KEY.of(key)).framed().repeat(watchers).into();
+        let call = self.connection().await?.open("/etcdserverpb.Watch/Watch", requests, false);
+        let (_, mut responses) = call.await?;
         for _ in 0..watchers {
-            let response = watch.next().await?;
-            if !response.created || response.canceled {
-                return Err(format!("a watcher was not created: {response:?}").into());
+            let answer = responses.message().await?;
+            if watch::CREATED.int(&answer)? == 0 || watch::CANCELED.int(&answer)? != 0 {
+                return Err(format!("a watcher was not created: {answer:?}").into());
             }
         }
-        Ok(watch)
+        Ok(Watch(responses))
     }
 
     /// True if this member leads; an error if there is no leader.
     pub(super) async fn leads(&mut self) -> Result<bool, CompareError> {
-        let status: StatusResponse = self.call("/etcdserverpb.Maintenance/Status", ()).await?;
-        if status.leader == 0 {
-            return Err(CompareError::peer("etcd", "find the leader", "there is none"));
-        }
-        Ok(status.header.is_some_and(|header| header.member == status.leader))
+        let read = |answer: &[u8]| match status::LEADER.int(answer)? {
+            0 => Err("there is no leader".into()),
+            leader => Ok(header::MEMBER_ID.int(response::HEADER.get(answer)?)? == leader),
+        };
+        self.call("/etcdserverpb.Maintenance/Status", Pb::default(), read).await
     }
 }

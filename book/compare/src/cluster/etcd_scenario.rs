@@ -3,7 +3,6 @@
 
 use super::etcd::{Client, Watch};
 use super::etcd_load::CONNECTIONS;
-use super::grpc::AnyError;
 use super::load::Figures;
 use super::workload::{KEY_RANGE, Random, VALUE_BYTES};
 use crate::error::CompareError;
@@ -11,6 +10,7 @@ use crate::usage;
 use bytes::Bytes;
 use clap::{Args, Subcommand, value_parser};
 use hdrhistogram::Histogram;
+use holdfast_grpc::AnyError;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 

@@ -1,10 +1,10 @@
 //! Writes every key of a load once, in batches, so that the load overwrites keys instead of creating them.
 
-use super::grpc::AnyError;
 use super::workload::{Random, key};
 use super::{Cluster, etcd, local_runtime};
 use crate::error::CompareError;
 use bytes::Bytes;
+use holdfast_grpc::AnyError;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;

@@ -5,7 +5,6 @@ pub(crate) mod etcd_load;
 pub(crate) mod etcd_scenario;
 pub(crate) mod failover;
 mod fill;
-mod grpc;
 pub(crate) mod load;
 mod status;
 mod workload;
