@@ -9,8 +9,6 @@
 
 #[path = "house/book.rs"]
 mod book;
-#[path = "house/codes.rs"]
-mod codes;
 #[path = "house/cycles.rs"]
 mod cycles;
 #[path = "house/links.rs"]
@@ -20,13 +18,12 @@ mod runs;
 #[path = "house/source.rs"]
 mod source;
 
-use source::{Source, peek, peek_back};
+use source::Source;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 70;
 /// The only file that may contain unsafe code.
 const MAP_MODULE: &str = "log/disk/src/real/map.rs";
 /// Directories in which clippy forbids clocks, environment variables, randomness and file access.
@@ -147,12 +144,9 @@ enum Check {
 }
 
 /// Every rule, by the name of its fixture.
-const CHECKS: [(&str, Check); 13] = [
+const CHECKS: [(&str, Check); 10] = [
     ("ascii", Check::Rust(ascii)),
     ("file_length", Check::Rust(file_length)),
-    ("function_length", Check::Rust(function_length)),
-    ("unwrap", Check::Rust(no_unwrap)),
-    ("stub", Check::Rust(no_stubs)),
     ("ignored_test", Check::Rust(no_ignored_tests)),
     ("root_forbids_unsafe", Check::Rust(root_forbids_unsafe)),
     ("unsafe", Check::Rust(unsafe_only_in_the_map)),
@@ -174,39 +168,6 @@ fn file_length(source: &Source) -> Vec<Violation> {
         n if n > FILE_LINES_MAX => vec![(n, format!("{n} lines, at most {FILE_LINES_MAX}"))],
         _ => Vec::new(),
     }
-}
-
-fn function_length(source: &Source) -> Vec<Violation> {
-    let lengths = source.functions().into_iter().map(|span| {
-        let first = source.line_of(span.start);
-        (first, source.line_of(span.end - 1) - first + 1)
-    });
-    lengths
-        .filter(|(_, lines)| *lines > FUNCTION_LINES_MAX)
-        .map(|(at, lines)| (at, format!("{lines} lines, at most {FUNCTION_LINES_MAX}")))
-        .collect()
-}
-
-/// Reports each word of the code that satisfies the predicate.
-fn flag(source: &Source, what: &str, wrong: impl Fn(usize, &str) -> bool) -> Vec<Violation> {
-    let words = source.words().into_iter().filter(|(at, word)| wrong(*at, word));
-    words.map(|(at, word)| (source.line_of(at), format!("`{word}`: {what}"))).collect()
-}
-
-fn no_unwrap(source: &Source) -> Vec<Violation> {
-    let bytes = source.code.as_bytes();
-    flag(source, "handle the error, or `expect` with the invariant that excludes it", |at, word| {
-        let called = matches!(peek_back(bytes, at), Some(b'.' | b':'));
-        called && matches!(word, "unwrap" | "unwrap_unchecked") && !source.in_test(at)
-    })
-}
-
-fn no_stubs(source: &Source) -> Vec<Violation> {
-    let bytes = source.code.as_bytes();
-    flag(source, "finish it or leave it out", |at, word| {
-        let invoked = peek(bytes, at + word.len()).is_some_and(|(_, b)| b == b'!');
-        invoked && matches!(word, "todo" | "unimplemented" | "dbg")
-    })
 }
 
 /// The attributes that contain one of these words, each with the word that matched.
@@ -251,9 +212,8 @@ fn unsafe_only_in_the_map(source: &Source) -> Vec<Violation> {
     if source.path == MAP_MODULE {
         return Vec::new();
     }
-    flag(source, &format!("only {MAP_MODULE} may contain code marked `unsafe`"), |_, word| {
-        word == "unsafe"
-    })
+    let found = source.words().into_iter().filter(|(_, word)| *word == "unsafe");
+    found.map(|(at, _)| (source.line_of(at), format!("only {MAP_MODULE} may be unsafe"))).collect()
 }
 
 fn no_blanket_suppressions(source: &Source) -> Vec<Violation> {

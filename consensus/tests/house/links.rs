@@ -2,7 +2,6 @@
 //! the test works offline. An external link checker would take longer to build than all house
 //! rules.
 
-use super::codes::texts_below;
 use super::root;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -76,16 +75,30 @@ fn broken(from: &Path, link: &str, pages: &BTreeMap<PathBuf, String>) -> Option<
     }
 }
 
-/// Every Markdown file of the project, with its text.
+/// Every Markdown file of the project, with its text. Hidden and generated directories are skipped.
 pub(super) fn pages() -> BTreeMap<PathBuf, String> {
-    let mut paths = BTreeSet::new();
-    texts_below(&root(), &mut paths);
-    paths.retain(|path| path.extension().is_some_and(|end| end == "md"));
-    let read = |path: PathBuf| {
-        let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
-        (normalized(&path), text)
-    };
-    paths.into_iter().map(read).collect()
+    const GENERATED: [&str; 6] =
+        ["target", "corpus", "artifacts", "coverage", "sim-tapes", "book/book"];
+    let (mut pages, mut dirs) = (BTreeMap::new(), vec![root()]);
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(&dir).unwrap_or_else(|e| panic!("{dir:?}: {e}")) {
+            let path = entry.expect("the directory is readable").path();
+            let is_hidden =
+                path.file_name().is_some_and(|it| it.to_string_lossy().starts_with('.'));
+            // The name of the checkout must not take part in the match.
+            let relative = path.strip_prefix(root()).expect("the search starts at the root");
+            if is_hidden || GENERATED.into_iter().any(|name| relative.ends_with(name)) {
+                continue;
+            }
+            if path.is_dir() {
+                dirs.push(path);
+            } else if path.extension().is_some_and(|end| end == "md") {
+                let text = std::fs::read_to_string(&path);
+                pages.insert(normalized(&path), text.unwrap_or_else(|e| panic!("{path:?}: {e}")));
+            }
+        }
+    }
+    pages
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! A minimal Rust tokenizer for the house rules. It blanks comments and literals without moving any
-//! byte, and finds attributes, functions and tests by matching delimiters. It does not expand
+//! byte, and finds attributes and tests by matching delimiters. It does not expand
 //! macros.
 
 use std::ops::Range;
@@ -52,18 +52,6 @@ impl Source {
         attributes(&self.code)
     }
 
-    /// The functions that have a body, from `fn` to the closing brace.
-    pub(crate) fn functions(&self) -> Vec<Range<usize>> {
-        let bytes = self.code.as_bytes();
-        let starts = self.words().into_iter().filter(|(_, word)| *word == "fn");
-        // `fn` before a parenthesis is a type, not an item.
-        let items = starts.filter(|(at, _)| peek(bytes, at + 2).is_some_and(|(_, b)| b != b'('));
-        items
-            .map(|(at, _)| at..item_end(&self.code, at))
-            .filter(|span| bytes[span.end - 1] == b'}')
-            .collect()
-    }
-
     /// Paths, without the extension, of the modules that are declared under `#[cfg(test)]` and
     /// live in files of their own.
     pub(crate) fn test_modules(&self) -> Vec<String> {
@@ -89,16 +77,6 @@ impl Source {
 
 const fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
-}
-
-/// The next byte at or after `at` that is not blank, with its offset.
-pub(crate) fn peek(bytes: &[u8], at: usize) -> Option<(usize, u8)> {
-    (at..bytes.len()).map(|i| (i, bytes[i])).find(|(_, b)| !b.is_ascii_whitespace())
-}
-
-/// The last byte before `at` that is not blank.
-pub(crate) fn peek_back(bytes: &[u8], at: usize) -> Option<u8> {
-    bytes[..at].iter().rev().copied().find(|b| !b.is_ascii_whitespace())
 }
 
 fn words(code: &str) -> Vec<(usize, &str)> {
