@@ -48,8 +48,8 @@ impl Release {
         tar::Archive::new(bytes).unpack(into).expect("the archive is intact");
     }
 
-    /// Its binary: the one that `.ci/released/build` made, or `shared/compat/COMMIT/holdfast.xz` beside the checkout,
-    /// which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
+    /// Its binary: the one that `.ci/released/build` made, or `COMMIT/holdfast.xz` in the directory that
+    /// `RELEASED_BINARIES` names, which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
     pub(crate) fn program(self) -> Option<PathBuf> {
         static FOUND: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
         let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
@@ -67,7 +67,8 @@ impl Release {
         if built.exists() {
             return Some(built);
         }
-        let packed = fs::File::open(root.join(format!("../shared/compat/{commit}/holdfast.xz")));
+        let archives = root.join(std::env::var_os("RELEASED_BINARIES")?);
+        let packed = fs::File::open(archives.join(commit).join("holdfast.xz"));
         let (packed, dir) = (packed.ok()?, Path::new(env!("CARGO_TARGET_TMPDIR")));
         let file = tempfile::NamedTempFile::new_in(dir).expect("a file");
         // `XzReader` is generic, so it is not optimised here, and is many times slower on a file of this size.
