@@ -187,7 +187,10 @@ impl Handle {
             Wait::BeforeOutcome.pass().await;
         }
         let outcomes = env::timeout(within.saturating_add(GRACE), outbox.take(Vec::new())).await;
-        let Some((_, outcome)) = outcomes.unwrap_or_default().pop() else {
+        let mut outcomes = outcomes.unwrap_or_default();
+        // The timer can fire after the outcome is delivered, but before the wake-up.
+        outbox.take_now(&mut outcomes);
+        let Some((_, outcome)) = outcomes.pop() else {
             if is_write && outbox.claim_timeout() {
                 self.count_timeout();
             }
@@ -249,6 +252,21 @@ mod tests {
             claimed.extend(is_write(&call.call).then(|| call.reply.claim_timeout()));
         }
         assert_eq!(claimed, [false]);
+    }
+
+    #[tokio::test]
+    async fn an_outcome_that_precedes_the_timeout_is_returned_without_a_wake_up() {
+        let (sender, inbox) = inbox::inbox();
+        let handle = Handle::new(sender, Arc::default(), 1 << 20);
+        let busy = Outcome::NotCommitted(Refusal::Busy);
+        let respond = async {
+            let Some(Input::Call(call)) = inbox.next(Duration::ZERO).await else {
+                panic!("a call")
+            };
+            assert!(call.reply.respond(busy.clone(), &mut Vec::new()));
+        };
+        let call = handle.call(write(1), Duration::ZERO, None);
+        assert_eq!(tokio::join!(biased; call, respond).0, busy);
     }
 
     #[tokio::test]
