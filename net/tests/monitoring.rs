@@ -199,8 +199,9 @@ fn failed_snapshots_are_counted_from_zero_in_every_group() {
         let failures = || labelled(port, name, "kind=\"snapshot_failed\"");
         assert_eq!(failures(), Some(0), "{name}");
         let snapshots = trio.data(0).join(snapshots);
+        // Unlike a removal, this cannot fail because the node is adding a file.
         if snapshots.exists() {
-            std::fs::remove_dir_all(&snapshots).expect("it is removed");
+            std::fs::rename(&snapshots, dir.path().join(name)).expect("it is moved");
         }
         std::fs::write(&snapshots, "not a directory").expect("it is written");
         eventually("a snapshot fails", || {
