@@ -12,6 +12,9 @@ use std::process::{Command, Output};
 /// The largest cluster of a test.
 pub(crate) const NODES: u16 = 5;
 
+/// A new node writes two segments, so tests use small ones. This size still fits the largest entry.
+pub(super) const SEGMENT_BYTES: &str = "2097152";
+
 /// Adds `serve` to a program, with HTTP on `port` and the peer listener on the next port. The node
 /// knows only n1, at the peer address `first`.
 pub(crate) fn serve(
@@ -22,6 +25,7 @@ pub(crate) fn serve(
     first: &str,
 ) -> Command {
     program.args(["serve", "--name", name, "--data-dir"]).arg(data);
+    program.env("HOLDFAST_SEGMENT_BYTES", SEGMENT_BYTES);
     program.args(["--http-addr", &address(port), "--peer-addr", &address(port + 1)]);
     program.arg(format!("--initial-members=n1={first}"));
     program
@@ -189,7 +193,7 @@ impl Cluster {
     fn launch(&mut self, node: u16, mut command: Command, name: &str, more: &[&str]) {
         command.args(["serve", "--name", name, "--data-dir"]).arg(self.data(node));
         command.args(["--http-addr", &address(self.port + node), "--peer-addr", &self.peer(node)]);
-        command.args(self.flags).args(more);
+        command.env("HOLDFAST_SEGMENT_BYTES", SEGMENT_BYTES).args(self.flags).args(more);
         self.nodes[usize::from(node)] = Some(Process::start(command));
     }
 

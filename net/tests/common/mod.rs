@@ -198,6 +198,9 @@ impl Dev {
             "--peer-base",
             &(http + nodes).to_string(),
         ]);
+        if !more.iter().any(|it| it.starts_with("--segment-") || it.starts_with("--snapshot-")) {
+            command.args(["--segment-bytes", cluster::SEGMENT_BYTES]);
+        }
         let mut process = Process::start(command);
         eventually("dev is ready", || {
             let ended = process.child.try_wait().expect("a child");
