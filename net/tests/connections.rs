@@ -1,6 +1,8 @@
 //! All protocols share one connection budget, which leaves room for probes, status and renewals.
 
-use crate::common::{PATIENCE, Process, eventually, holdfast, http, metric, single_after};
+use crate::common::{
+    PATIENCE, Process, eventually, holdfast, http, metric, single_after, wait_for_connections,
+};
 use crate::etcd_client::*;
 use crate::history::enable;
 use crate::http2::small;
@@ -36,16 +38,20 @@ async fn patiently(attempt: impl AsyncFn() -> Result<Pb, String>) -> Pb {
     }
 }
 
-/// Repeats a request while the node closes its extra connection, which happens if the machine is slow.
+/// Asserts that no limit rejects a request. On a slow machine it may time out, or the node may close its extra connection.
 fn succeeds(port: u16, method: &str, path: &str, body: &str) {
     let head = format!("host: x\r\nconnection: close\r\ncontent-length: {}", body.len());
     let request = format!("{method} {path} HTTP/1.1\r\n{head}\r\n\r\n{body}");
     eventually(path, || {
-        let mut status = [0; 12];
+        let mut response = String::new();
         let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-        stream.write_all(request.as_bytes()).and_then(|()| stream.read_exact(&mut status)).ok()?;
-        assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 200", "{path}");
-        Some(())
+        let read = stream
+            .write_all(request.as_bytes())
+            .and_then(|()| stream.read_to_string(&mut response));
+        assert!(!response.contains("has reached its"), "{path}: {response}");
+        let status = response.split(' ').nth(1)?;
+        assert!(["200", "503", "504"].contains(&status), "{path}: {response} ({read:?})");
+        (status == "200").then_some(())
     });
 }
 
@@ -69,6 +75,7 @@ async fn waiting_calls_of_every_kind_share_one_part_of_the_budget() {
     let (_node, port) = small(dir.path());
     enable(port);
     eventually("a stream", || (http(port, "PUT", "/v1/streams/s", b"{}").0 < 500).then_some(()));
+    wait_for_connections(port, 0);
     let client = Grpc::connect(port).await;
     let lease = client.lease().await;
     client.ok("Lock/Lock", pb("held").with_int(lock::LEASE, lease)).await;
@@ -81,6 +88,8 @@ async fn waiting_calls_of_every_kind_share_one_part_of_the_budget() {
         let status = || Some(Sse::get(port, path, &[]).status()).filter(|status| *status != 503);
         assert_eq!(eventually(path, status), 429, "{path}");
     }
+    // An extra connection would be closed after a few seconds.
+    wait_for_connections(port, 6);
     let late = Grpc::connect(port).await;
     let (requests, mut renewals) = late.duplex("Lease/LeaseKeepAlive").await;
     requests.send(number(lease).framed()).await.expect("an open stream");

@@ -114,6 +114,7 @@ async fn watches_leave_room_for_other_calls_and_end_when_the_node_stops() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut node, port) = small(dir.path());
     enable(port);
+    crate::common::wait_for_connections(port, 0);
     let client = Grpc::connect(port).await;
     let mut streams = join_all((0..58).map(|_| client.watch(pb("a")))).await;
     let gateway = ["200", "200", "200", "200", "200", "503"].map(|status| {

@@ -78,6 +78,20 @@ pub(crate) fn small(dir: &Path) -> (Process, u16) {
     single(dir, &["--http-connections", "8"])
 }
 
+/// Connects until it gets more than an extra connection, because closed ones may count for a moment.
+async fn within_budget(port: u16) -> Client {
+    let attempts = async {
+        loop {
+            let client = Client::new(port).await;
+            if client.ask("GET", "/v1/kv/none", &[], "").await.expect("answered").0 == 404 {
+                return client;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, attempts).await.expect("a free connection")
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_get_the_same_responses_as_sequential_ones() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -141,9 +155,7 @@ async fn connection_and_request_limits_are_enforced_and_reported() {
     // Idle connections are evicted, and their clients see them close.
     let mut resting = Vec::new();
     for _ in 0..8 {
-        let client = Client::new(port).await;
-        assert_eq!(client.ask("GET", "/livez", &[], "").await.expect("answered").0, 200);
-        resting.push(client);
+        resting.push(within_budget(port).await);
     }
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let busy = Client::new(port).await;
@@ -195,7 +207,7 @@ async fn an_excess_connection_is_rejected_in_its_own_protocol() {
     let (mut node, port) = small(dir.path());
     let mut open = Vec::new();
     for i in 0..8 {
-        let client = Client::new(port).await;
+        let client = within_budget(port).await;
         let (sender, body) = pieces();
         let answer = client.ask("PUT", &format!("/v1/kv/k{i}"), &[], body);
         sender.send(Bytes::from_static(b"x")).await.expect("taken");

@@ -237,10 +237,11 @@ fn idle_connections_stay_open_until_evicted() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_node, port) = single(dir.path(), &["--http-connections", "8"]);
     let ask = |stream: &mut TcpStream| {
-        stream.write_all(b"HEAD /livez HTTP/1.1\r\nhost: x\r\n\r\n").ok()?;
+        // An extra connection would serve a probe, but not this.
+        stream.write_all(b"HEAD /v1/kv/none HTTP/1.1\r\nhost: x\r\n\r\n").ok()?;
         let mut head = [0; 512];
         let read = stream.read(&mut head).ok()?;
-        head[..read].starts_with(b"HTTP/1.1 200").then_some(())
+        head[..read].starts_with(b"HTTP/1.1 404").then_some(())
     };
     let connect = || TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
     let mut idle = eventually("eight connections are served", || {

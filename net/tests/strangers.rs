@@ -50,7 +50,7 @@ fn unfinished_requests_stay_within_the_connection_limit() {
         assert_ne!(said["may_commit"], true, "{said}");
     }
     drop(held);
-    wait_ready(port);
+    common::wait_for_connections(port, 0);
     assert_eq!(http(port, "GET", "/v1/kv/a", b"").0, 404);
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"b").0, 200);
     assert!(metric(port, "holdfast_http_refused_total{reason=\"connections\"}") > 0);

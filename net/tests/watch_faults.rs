@@ -271,6 +271,7 @@ fn an_event_source_is_told_to_reconnect_when_a_limit_is_reached() {
         assert_eq!((&*event.name, &*event.id), ("unavailable", "1"));
         event.data["code"].clone()
     };
+    crate::common::wait_for_connections(port, 6);
     assert_eq!(rejected(), "busy");
     let mut unfinished = Vec::new();
     eventually("all connections are in use", || {

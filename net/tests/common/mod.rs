@@ -318,6 +318,14 @@ pub(crate) fn metric(port: u16, name: &str) -> u64 {
     line.map_or(0, |value| value.trim().parse().expect("a number"))
 }
 
+/// Waits until a node counts at most `open` connections beside this scrape. It notices a close only after a while, and
+/// a process that another test is starting may hold a copy of the socket.
+pub(crate) fn wait_for_connections(port: u16, open: u64) {
+    eventually("closed connections no longer count", || {
+        (metric(port, "holdfast_http_connections") <= open + 1).then_some(())
+    });
+}
+
 /// Waits until every node has this key. A write is acknowledged as soon as a quorum has it.
 pub(crate) fn wait_for_key(dev: &Dev, key: &str) {
     let path = format!("/v1/kv/{key}");
