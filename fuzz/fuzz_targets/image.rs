@@ -7,5 +7,5 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::image::check(data));
 
 #[cfg(not(fuzzing))]
 fn main() -> Result<(), &'static str> {
-    Err("run this target with `cargo +nightly fuzz run image`")
+    Err("run this target with `fuzz/run image`")
 }
