@@ -46,8 +46,8 @@ pub struct Registration {
 pub struct Fenced {
     /// The fencing token that the registration returned.
     fence: u64,
-    /// The registered instance id. It is required because fencing tokens restart in a restored
-    /// cluster.
+    /// The registered instance id. It is required because earlier releases reused tokens after a
+    /// restore.
     instance: String,
 }
 

@@ -27,7 +27,7 @@ pub struct MemberStatus {
     pub snapshot_index: Option<u64>,
     /// State digest at `applied`, in hex.
     pub digest: Option<String>,
-    /// True if its replica of the metadata group is ready, has disk space and has no alarm.
+    /// True if its metadata replica is ready, with disk space and no dispute or storage error.
     pub healthy: bool,
     /// Why it is not healthy.
     pub reason: Option<String>,

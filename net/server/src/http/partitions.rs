@@ -48,7 +48,7 @@ fn partition(text: &str) -> Result<(String, u32), ApiError> {
 pub(super) struct MoveQuery {
     /// The partition's new owner.
     to: String,
-    /// The owner's disk is permanently lost. The new owner takes over without its records.
+    /// The owner's copy is lost. Continue with any kept copy, or else without records.
     #[serde(default)]
     lost: bool,
     timeout_ms: Option<u64>,
