@@ -1,10 +1,10 @@
 //! A write has the same rights, audit records and metrics in HTTP, the binary protocol and etcd's API.
 
-use crate::common::{Dev, PATIENCE, eventually, http_with, metric};
+use crate::common::{Dev, eventually, http_with, metric, patient_options};
 use crate::etcd_access::{DENIED, token, with_users};
 use crate::etcd_client::*;
 use crate::history::base64;
-use holdfast_client::{Client, Error, Level, Operation, Options, Transaction};
+use holdfast_client::{Client, Error, Level, Operation, Transaction};
 use serde_json::Value;
 use std::path::Path;
 
@@ -25,11 +25,10 @@ impl User {
     }
 
     fn with_token(dev: &Dev, grpc: &Grpc, token: &str) -> Self {
-        let options = Options { timeout: PATIENCE, ..Options::default() };
         Self {
             port: dev.http,
             bearer: format!("authorization: Bearer {token}"),
-            binary: Client::with_token([dev.url(0)], options, token).expect("a client"),
+            binary: Client::with_token([dev.url(0)], patient_options(), token).expect("a client"),
             grpc: grpc.with("token", token),
         }
     }

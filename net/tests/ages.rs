@@ -1,20 +1,14 @@
 //! A node never understates the staleness of a local read.
 
-use crate::common::{Dev, eventually, http, json, kill};
+use crate::common::{Dev, eventually, get_json, get_raw, http, json, kill, until_ok};
 use holdfast_client::{Client, Error, Found, Level, Options, Query};
 use rustix::process::Signal;
-use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 /// The staleness reported in the response to an HTTP read.
 fn age(port: u16, path: &str) -> Option<Duration> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the node answers");
-    let age = answer.lines().find_map(|line| line.strip_prefix("holdfast-age-ms: "))?;
+    let (head, _) = get_raw(port, path);
+    let age = head.lines().find_map(|line| line.strip_prefix("holdfast-age-ms: "))?;
     Some(Duration::from_millis(age.parse().expect("a number")))
 }
 
@@ -34,9 +28,7 @@ fn dam(dev: &Dev, follower: u16) -> Instant {
     let pid = |node: u16| status["members"][usize::from(node)]["pid"].as_u64().expect("a process");
     let others = [(follower + 1) % 3, (follower + 2) % 3];
     kill(pid(follower), Signal::STOP);
-    eventually("the others write", || {
-        (http(dev.http + others[0], "PUT", "/v1/kv/colour", b"red").0 == 200).then_some(())
-    });
+    until_ok("the others write", dev.http + others[0], "PUT", "/v1/kv/colour", b"red");
     std::thread::sleep(Duration::from_millis(100));
     let dammed = Instant::now();
     std::thread::sleep(Duration::from_millis(400));
@@ -48,8 +40,7 @@ fn dam(dev: &Dev, follower: u16) -> Instant {
 #[test]
 fn delayed_appends_do_not_reduce_reported_staleness() {
     const KEY: &str = "/v1/kv/colour";
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let follower = (dev.leader().2 + 1) % 3;
     let (port, url) = (dev.http + follower, dev.url(follower));
     assert_eq!(http(port, "PUT", KEY, b"blue").0, 200);
@@ -66,7 +57,7 @@ fn delayed_appends_do_not_reduce_reported_staleness() {
     }
     // A not-found response is as stale as any other.
     for path in ["/v1/kv/none", "/v1/topics/none", "/v1/topics/orders/schemas/1"] {
-        let said: Value = serde_json::from_str(&http(port, "GET", path, b"").1).expect("JSON");
+        let said = get_json(port, path);
         assert!(said["age_ms"].is_u64(), "{path}: {said}");
     }
     let got = json(&["kv", "get", "colour", "--json", "--endpoint", &url]);
@@ -83,8 +74,7 @@ fn delayed_appends_do_not_reduce_reported_staleness() {
 
 #[test]
 fn the_client_reports_and_bounds_staleness() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let follower = (dev.leader().2 + 1) % 3;
     let runtime = tokio::runtime::Runtime::new().expect("threads");
     let _inside = runtime.enter();

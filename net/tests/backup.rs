@@ -1,23 +1,17 @@
 //! Backup and recovery of every Raft group, through files and pipes.
 
 use crate::common::{
-    Cluster, Process, binary, command, eventually, holdfast, http, json, listens, stderr, stdout,
+    Cluster, PASSWORD, Process, SMALL_DISK, binary, binary_after, command, done, eventually, fed,
+    feed, holdfast, http, json, listens, stderr, stdout, text, until_ok,
 };
 use crate::released::lone;
-use crate::streams::{founded, said};
-use crate::users::{done, fed};
+use crate::streams::said;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-
-const PASSWORD: &str = "correct horse battery";
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
-}
 
 /// Runs a command against n1 as the user who logged in last.
 fn at_n1(trio: &Cluster, words: &str, input: &str) -> Output {
@@ -33,7 +27,7 @@ fn must(trio: &Cluster, words: &str) -> String {
 
 /// Three nodes with an administrator, and a stream whose consumer has read the first event.
 fn populated(dir: &Path) -> Cluster {
-    let trio = founded(dir, &[]);
+    let trio = Cluster::of_three(dir, &[]);
     said(&trio, "create orders");
     said(&trio, "append orders first");
     said(&trio, "ack orders billing 1");
@@ -87,8 +81,7 @@ fn an_export_under_load_restores_every_acknowledged_key_user_event_and_cursor() 
     let (mut trio, image) = (populated(dir.path()), dir.path().join("image"));
     let acknowledged = under_load(&trio, || drop(must(&trio, &format!("export {}", text(&image)))));
     for node in 0..3 {
-        trio.kill(node);
-        fs::remove_dir_all(trio.data(node)).expect("removed");
+        trio.wipe(node);
     }
     done(&holdfast(&["import", text(&image), "--name", "n1", "--data-dir", text(&trio.data(0))]));
     regrown_cluster_has(&mut trio, acknowledged);
@@ -133,7 +126,7 @@ fn recover_keeps_every_acknowledged_key_user_event_and_cursor() {
 #[test]
 fn unavailable_streams_are_left_behind_only_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     trio.stop_all();
     let (data, image) = (trio.data(0), dir.path().join("image"));
@@ -170,26 +163,20 @@ fn unavailable_streams_are_left_behind_only_on_request() {
 
 /// An image with one topic, one key and one event, exported through a pipe from a cluster that is then removed.
 fn piped_image(dir: &Path) -> (Cluster, Vec<u8>) {
-    let mut trio = founded(dir, &[]);
+    let mut trio = Cluster::of_three(dir, &[]);
     for words in ["topic create t", "kv put a b", "stream create s", "stream append s e"] {
         must(&trio, words);
     }
     let export = at_n1(&trio, "export -", "");
     assert!(export.status.success(), "{}", stderr(&export));
     for node in 0..3 {
-        trio.kill(node);
-        fs::remove_dir_all(trio.data(node)).expect("removed");
+        trio.wipe(node);
     }
     (trio, export.stdout)
 }
 
 fn piped(args: &[&str], input: &[u8]) -> Output {
-    let mut command = binary();
-    command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the binary runs");
-    // A command that rejects its input may exit before it has read all of it.
-    drop(child.stdin.take().expect("piped").write_all(input));
-    child.wait_with_output().expect("it ends")
+    feed(binary().args(args), input)
 }
 
 #[test]
@@ -230,7 +217,7 @@ fn an_import_from_a_pipe_that_fails_or_is_killed_can_be_repeated() {
 #[test]
 fn an_export_removes_what_a_killed_one_left_and_fails_if_its_output_does() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (trio, image) = (founded(dir.path(), &[]), dir.path().join("image"));
+    let (trio, image) = (Cluster::of_three(dir.path(), &[]), dir.path().join("image"));
     let [killed, running] = ["0", "1"].map(|digit| {
         let partial = dir.path().join(format!("image.partial-{}", digit.repeat(16)));
         fs::write(&partial, "half").expect("written");
@@ -251,7 +238,7 @@ fn an_export_removes_what_a_killed_one_left_and_fails_if_its_output_does() {
 #[test]
 fn a_second_node_restored_from_the_same_cluster_does_not_start() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (mut trio, image) = (founded(dir.path(), &[]), dir.path().join("image"));
+    let (mut trio, image) = (Cluster::of_three(dir.path(), &[]), dir.path().join("image"));
     must(&trio, &format!("export {}", text(&image)));
     trio.stop_all();
     fs::remove_dir_all(trio.data(2)).expect("removed");
@@ -276,23 +263,18 @@ fn a_second_node_restored_from_the_same_cluster_does_not_start() {
 #[test]
 fn recover_does_not_take_a_full_or_failing_disk_for_lost_streams() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     let event = format!(r#"{{"events":[{{"value":"{}"}}]}}"#, "v".repeat(60_000));
     for _ in 0..80 {
-        eventually("an append", || {
-            let path = "/v1/streams/orders/events";
-            (crate::common::http(trio.port, "POST", path, event.as_bytes()).0 == 200).then_some(())
-        });
+        until_ok("an append", trio.port, "POST", "/v1/streams/orders/events", event.as_bytes());
     }
     trio.stop_all();
     // The store of the streams must be rebuilt from the log, and only the metadata fits below the limit.
     let data = trio.data(0);
     fs::remove_dir_all(data.join("groups/1000/store")).expect("removed");
     let recover = ["recover", text(&data), "--others-are-lost", "--accept-loss"];
-    let mut limited = std::process::Command::new("sh");
-    limited.args(["-c", "trap '' XFSZ; ulimit -f 4096; exec \"$0\" \"$@\""]);
-    let failed = limited.arg(binary().get_program()).args(recover).output().expect("it runs");
+    let failed = binary_after(SMALL_DISK).args(recover).output().expect("it runs");
     assert_eq!(failed.status.code(), Some(3), "{}{}", stdout(&failed), stderr(&failed));
     // Reading a directory fails like reading a bad sector.
     let (identity, aside) = (data.join("groups/1000/identity"), dir.path().join("identity"));
@@ -309,7 +291,7 @@ fn recover_does_not_take_a_full_or_failing_disk_for_lost_streams() {
 fn export_does_not_fall_back_to_an_old_node_after_an_upgraded_one_has_failed() {
     let Some(old) = crate::released::Release::R01fa7c2.program() else { return };
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     trio.stop_all();
     fs::write(trio.data(0).join("groups/1000/identity"), "?").expect("written");
@@ -317,24 +299,21 @@ fn export_does_not_fall_back_to_an_old_node_after_an_upgraded_one_has_failed() {
     trio.start(1, command(&old), &[]);
     (0..2).for_each(|node| trio.ready(node));
     let image = dir.path().join("image");
-    let mut export = binary();
-    export.args(trio.args(&["export", text(&image), "--timeout", "6"]));
-    let failed = export.output().expect("it runs");
+    let failed = trio.run(&["export", text(&image), "--timeout", "6"]);
     assert!(!failed.status.success() && !image.exists(), "{}", stderr(&failed));
 }
 
 #[test]
 fn imported_partitions_without_their_disks_are_recreated_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (mut trio, image) = (founded(dir.path(), &[]), dir.path().join("image"));
+    let (mut trio, image) = (Cluster::of_three(dir.path(), &[]), dir.path().join("image"));
     must(&trio, "topic create orders --partitions 3");
     let areas = [0, 1, 2].map(|node| trio.data(node).join("data/topics"));
     let directories = || areas.iter().flat_map(fs::read_dir).flatten().count();
     eventually("the partitions are placed", || (directories() == 3).then_some(()));
     must(&trio, &format!("export {}", text(&image)));
     for node in 0..3 {
-        trio.kill(node);
-        fs::remove_dir_all(trio.data(node)).expect("removed");
+        trio.wipe(node);
     }
     done(&holdfast(&["import", text(&image), "--name", "n1", "--data-dir", text(&trio.data(0))]));
     trio.start_all();

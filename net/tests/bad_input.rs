@@ -2,30 +2,18 @@
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, free_ports, holdfast, http, kill, metric, stderr,
-    wait_for_log, wait_not_ready, wait_ready,
+    Dev, Process, binary, eventually, flip, free_ports, holdfast, http, metric, put_keys, send_raw,
+    serve_among, stderr, wait_for_log, wait_not_ready, wait_ready,
 };
 use holdfast_consensus::wire::{Frame, FrameKind, encode_frame};
 use holdfast_consensus::{ClusterId, MemberId};
-use rustix::process::Signal;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Read;
+use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
-
-/// A node with both listeners on loopback.
-fn serve(name: &str, members: &str, http: u16, dir: &Path, more: &[&str]) -> Command {
-    let mut command = binary();
-    command.args(["serve", "--name", name, "--initial-members", members]);
-    command.args(["--http-addr", &format!("127.0.0.1:{http}")]).args(more);
-    command.arg("--data-dir").arg(dir);
-    command
-}
 
 #[test]
 fn each_bad_request_returns_its_error_code() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let big = vec![b'x'; 300 << 10];
     let value = vec![b'x'; 70 << 10];
     let long_key = format!("/v1/kv/{}", "k".repeat(300));
@@ -74,8 +62,7 @@ fn each_bad_request_returns_its_error_code() {
 
 /// Sends bytes to a peer port and returns once the node has closed the connection.
 fn send_to_peer_port(port: u16, bytes: &[u8]) {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    stream.write_all(bytes).expect("the node reads");
+    let mut stream = send_raw(port, bytes);
     let mut rest = Vec::new();
     // A reset also counts as closed.
     if let Err(e) = stream.read_to_end(&mut rest) {
@@ -86,8 +73,7 @@ fn send_to_peer_port(port: u16, bytes: &[u8]) {
 
 #[test]
 fn an_invalid_frame_is_rejected_and_counted() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let frame = Frame {
         kind: FrameKind::Hello,
         cluster: ClusterId(7),
@@ -132,25 +118,24 @@ fn a_taken_port_names_the_option_that_changes_it() {
     assert!(stderr(&output).contains("--http-base"), "{}", stderr(&output));
 
     let members = format!("n1=127.0.0.1:{taken_port}");
-    let mut node = Process::start(serve("n1", &members, free, &dir.path().join("n1"), &[]));
+    let mut node = Process::start(serve_among("n1", &members, free, &dir.path().join("n1"), &[]));
     assert_eq!(node.ended(), Some(3));
     assert!(node.text().contains("--peer-addr"), "{}", node.text());
 }
 
 #[test]
 fn a_locked_or_foreign_data_directory_is_rejected() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let ports = free_ports(2);
     let data = dir.path().join("n1");
     let members = format!("n1=127.0.0.1:{}", ports + 1);
-    let mut second = Process::start(serve("n1", &members, ports, &data, &[]));
+    let mut second = Process::start(serve_among("n1", &members, ports, &data, &[]));
     assert_eq!(second.ended(), Some(3));
     assert!(second.text().contains("another process uses"), "{}", second.text());
     dev.stop();
 
     let members = format!("other=127.0.0.1:{}", ports + 1);
-    let mut other = Process::start(serve("other", &members, ports, &data, &[]));
+    let mut other = Process::start(serve_among("other", &members, ports, &data, &[]));
     assert_eq!(other.ended(), Some(3));
     assert!(other.text().contains("n1") && other.text().contains("other"), "{}", other.text());
 }
@@ -162,7 +147,7 @@ fn a_node_of_another_cluster_is_rejected_by_name() {
     let members = format!("alpha=127.0.0.1:{},beta=127.0.0.1:{}", ports + 2, ports + 3);
     let start = |cluster: &str, name: &str, port| {
         let data = dir.path().join(cluster).join(name);
-        Process::start(serve(name, &members, port, &data, &["--cluster-state", "new"]))
+        Process::start(serve_among(name, &members, port, &data, &["--cluster-state", "new"]))
     };
     for cluster in ["red", "blue"] {
         let mut nodes = [start(cluster, "alpha", ports), start(cluster, "beta", ports + 1)];
@@ -170,8 +155,7 @@ fn a_node_of_another_cluster_is_rejected_by_name() {
             wait_ready(port);
         }
         for node in &mut nodes {
-            kill(node.pid(), Signal::TERM);
-            assert_eq!(node.ended(), Some(0), "{}", node.text());
+            node.stop();
         }
     }
 
@@ -195,13 +179,12 @@ fn a_non_member_in_the_member_list_is_reported() {
     let ports = free_ports(3);
     let own = format!("beta=127.0.0.1:{}", ports + 1);
     let new = ["--cluster-state", "new"];
-    let mut node = Process::start(serve("beta", &own, ports, dir.path(), &new));
+    let mut node = Process::start(serve_among("beta", &own, ports, dir.path(), &new));
     node.wait_for_line("a cluster of its own", |line| line.contains("bootstrapped cluster"));
-    kill(node.pid(), Signal::TERM);
-    assert_eq!(node.ended(), Some(0), "{}", node.text());
+    node.stop();
 
     let both = format!("{own},alpha=127.0.0.1:{}", ports + 2);
-    let node = Process::start(serve("beta", &both, ports, dir.path(), &new));
+    let node = Process::start(serve_among("beta", &both, ports, dir.path(), &new));
     node.wait_for_line("whom the log does not know", |line| {
         line.contains("lists alpha, which the log does not list")
             && line.contains("take precedence")
@@ -223,7 +206,7 @@ fn nodes_with_different_tokens_do_not_connect() {
         std::fs::write(&file, token).expect("written");
         let more = ["--peer-token-file", file.to_str().expect("UTF-8"), "--cluster-state", "new"];
         let port = ports + u16::try_from(i).expect("small");
-        let command = serve(&name, &members, port, &dir.path().join(&name), &more);
+        let command = serve_among(&name, &members, port, &dir.path().join(&name), &more);
         nodes.push(Process::start(command));
     }
     for (i, node) in nodes.iter().enumerate() {
@@ -288,20 +271,13 @@ fn damage_log(data: &Path) {
         .collect();
     let entry = &entries[entries.len() / 2];
     let (file, offset) = (entry["file"].as_str(), entry["offset"].as_u64());
-    let path = data.join(file.expect("a file"));
-    let mut bytes = std::fs::read(&path).expect("a segment");
-    let at = usize::try_from(offset.expect("an offset") + 70).expect("small");
-    bytes[at] ^= 0x40;
-    std::fs::write(&path, bytes).expect("written");
+    flip(&data.join(file.expect("a file")), &[offset.expect("an offset") + 70]);
 }
 
 #[test]
 fn a_corrupt_entry_is_reported_with_its_id() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
-    for i in 0..20 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &[b'v'; 100]).0, 200);
-    }
+    let (dir, dev) = Dev::temporary(1, &[]);
+    put_keys(dev.http, 20, &[b'v'; 100]);
     dev.stop();
     let data = dir.path().join("n1");
     damage_log(&data);

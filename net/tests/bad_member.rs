@@ -1,11 +1,10 @@
 //! A member that cannot serve makes its clients move to another, with their leases, locks and watches.
 
-use crate::common::{Cluster, binary, eventually, http, metric, single};
+use crate::common::{Cluster, binary, done, eventually, http, metric, single};
 use crate::etcd::lines;
 use crate::etcd_client::*;
 use crate::history::{cli, enable};
 use crate::released::lone;
-use crate::users::done;
 use crate::watch_faults::write;
 
 const NO_LEADER: &str = "14 etcdserver: no leader";
@@ -16,11 +15,8 @@ const NO_TIMEOUT: &str = "--write-timeout-ms=300000";
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_member_that_loses_contact_ends_streams_renewals_and_waiting_locks() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
     // The stream timeout follows the election timeout, and must not expire early on a busy machine.
-    let flags = ["--cluster-state=new", "--election-max-ms=3000", NO_TIMEOUT];
-    (0..3).for_each(|node| _ = trio.start(node, binary(), &flags));
-    trio.all_ready();
+    let mut trio = Cluster::of_three(dir.path(), &["--election-max-ms=3000", NO_TIMEOUT]);
     let port = trio.port;
     enable(port);
     let client = Grpc::connect(port).await;

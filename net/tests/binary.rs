@@ -30,8 +30,7 @@ fn create(name: &str) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_topics_are_written_and_read_from_any_node() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let client = client(&dev);
     let index = client.put("a", "1").await.expect("stored");
     let held = client.get("a", Level::Linearizable).await.expect("read").expect("there");
@@ -70,8 +69,7 @@ async fn keys_and_topics_are_written_and_read_from_any_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_find_the_leader_by_its_name_alone() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let (_, _, leader) = dev.leader();
     let follower = (leader + 1) % 3;
     let client = client_of(&[dev.url(follower)]);
@@ -94,8 +92,7 @@ async fn writes_find_the_leader_by_its_name_alone() {
 /// returns "already exists".
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_writes_exactly_once_while_leaders_are_killed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let client = client(&dev);
     let session = std::sync::Arc::new(Session::new(&client, 16));
     let mut writers = JoinSet::new();
@@ -133,8 +130,7 @@ async fn a_session_writes_exactly_once_while_leaders_are_killed() {
 /// Heavy reads on a connection do not starve its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_do_not_block_concurrent_writes() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = client(&dev);
     client.put("large", vec![b'x'; 60_000]).await.expect("stored");
     let mut readers = JoinSet::new();
@@ -155,8 +151,7 @@ async fn reads_do_not_block_concurrent_writes() {
 /// A frozen or powered-off machine leaves its connections open but silent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_fails_over_when_the_leader_hangs() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let client = client(&dev);
     let session = Session::new(&client, 1);
     session.put("k", "0").await.expect("stored");
@@ -173,8 +168,7 @@ async fn a_session_fails_over_when_the_leader_hangs() {
 /// Large responses are sent one at a time, while other clients are still served.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_listings_are_sent_one_at_a_time() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = client(&dev);
     for n in 0..40 {
         client.put(format!("k{n:02}"), vec![b'x'; 60_000]).await.expect("stored");
@@ -194,8 +188,7 @@ async fn full_listings_are_sent_one_at_a_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_planned_stop_leaves_no_write_in_doubt() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let client = client(&dev);
     let mut writers = JoinSet::new();
     let until = Instant::now() + Duration::from_secs(3);
@@ -232,8 +225,7 @@ fn greeted(port: u16) -> TcpStream {
 
 #[test]
 fn a_protocol_error_closes_only_its_connection() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let ask = Request { id: 1, within_ms: 0, ask: RequestBody::Read(Level::Local, Query::Members) };
     let frames = |cluster| {

@@ -1,6 +1,6 @@
 //! Three brokers beside three nodes: no acknowledged record is lost or doubled while partitions move.
 
-use crate::common::{Dev, eventually, stderr};
+use crate::common::{Dev, eventually};
 use example::{Broker, ask};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,8 +42,7 @@ async fn write(brokers: BTreeMap<String, String>, stop: Arc<AtomicBool>) -> Vec<
 
 #[test]
 fn no_acknowledged_record_is_lost_or_doubled_while_a_node_is_drained() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let names = ["n1", "n2", "n3"];
@@ -74,8 +73,7 @@ fn no_acknowledged_record_is_lost_or_doubled_while_a_node_is_drained() {
         &["node", "rebalance", "--yes", "--timeout", "50"],
         &["node", "drain", "n3", "--yes", "--timeout", "50"],
     ] {
-        let output = dev.run(args);
-        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+        dev.must(args);
     }
     stop.store(true, Ordering::Relaxed);
     let acknowledged = runtime.block_on(writer).expect("it writes");

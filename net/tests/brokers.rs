@@ -142,8 +142,7 @@ fn a_drain_resumes_with_the_broker_and_a_new_member_inherits_no_broker() {
     let (_, lease) = register(&trio, 0, "b", 600_000);
     eventually("n1 is empty", || (of_n1(&trio) == 0).then_some(()));
 
-    trio.kill(2);
-    std::fs::remove_dir_all(trio.data(2)).expect("removed");
+    trio.wipe(2);
     trio.start(2, binary(), &[]);
     trio.must(&["cluster", "replace", "n3", "--timeout", "60"]);
     assert!(!trio.must(&["broker", "list", "--linearizable"]).contains("n3"));

@@ -1,8 +1,7 @@
 //! A node verifies its own certificate, expiry is enforced, and files are read as people save them.
 
-use crate::common::{Process, binary, eventually, holdfast, kill, stderr, stdout};
+use crate::common::{Process, binary, done, eventually, fed, holdfast, kill, stderr, stdout};
 use crate::tls::{Authority, alone, at, write};
-use crate::users::{done, fed};
 use holdfast_client::tls::{Files, provider};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa};
 use rustix::process::Signal;

@@ -1,11 +1,12 @@
 //! Membership changes on real processes lose no acknowledged write and barely interrupt clients.
 
 use crate::common::{
-    Cluster, NODES, Process, binary, eventually, holdfast, http, kill, listens, stderr,
+    Cluster, NODES, Process, binary, copy_dir, eventually, http, kill, listens, serve_among,
+    stderr, until_ok, wait_not_ready,
 };
+use crate::members::formed;
 use crate::monitoring::labelled;
 use rustix::process::Signal;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -147,8 +148,7 @@ fn empty_nodes_join_automatically_if_the_rules_allow_it() {
 #[test]
 fn a_bounded_staleness_read_needs_a_quorum_only_when_too_stale() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
+    let cluster = Cluster::grown(dir.path());
     let read = |level: &str| {
         let path = format!("/v1/kv/colour?timeout_ms=500&{level}");
         http(cluster.port + 2, "GET", &path, b"")
@@ -168,8 +168,7 @@ fn a_bounded_staleness_read_needs_a_quorum_only_when_too_stale() {
 #[test]
 fn one_known_address_reconnects_a_cluster_after_all_addresses_change() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
+    let mut cluster = Cluster::grown(dir.path());
     // Leadership rotates through the members meanwhile.
     let writer = Writer::start(cluster.port);
     for name in ["n2", "n3", "n1"] {
@@ -187,22 +186,15 @@ fn one_known_address_reconnects_a_cluster_after_all_addresses_change() {
     let up = || labelled(cluster.port + 1, "holdfast_member_up", "member=\"n3\"");
     eventually("n2 is connected to n3", || (up() == Some(1)).then_some(()));
     cluster.stop(0);
-    eventually("they go on without it", || {
-        let put = || http(cluster.port + 1, "PUT", "/v1/kv/a?timeout_ms=1000", b"b").0;
-        (put() == 200).then_some(())
-    });
+    until_ok("they go on without it", cluster.port + 1, "PUT", "/v1/kv/a?timeout_ms=1000", b"b");
 }
 
 /// The membership is still the initial one, and the leader has never connected to the lost member.
 #[test]
 fn a_lost_member_of_a_cluster_that_never_changed_is_replaced_after_a_restart_of_the_others() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::new(dir.path());
+    let mut cluster = formed(dir.path());
     let list = cluster.list();
-    (0..3).for_each(|node| {
-        cluster.serve(node, &["--initial-members", &list, "--cluster-state", "new"])
-    });
-    (0..3).for_each(|node| cluster.ready(node));
     (0..3).for_each(|node| cluster.stop(node));
     std::fs::remove_dir_all(dir.path().join("n3")).expect("removed");
     (0..2).for_each(|node| cluster.serve(node, &["--initial-members", &list]));
@@ -222,30 +214,16 @@ fn a_lost_member_of_a_cluster_that_never_changed_is_replaced_after_a_restart_of_
     assert_eq!(cluster.voters(0), ["n1", "n3"]);
 }
 
-/// Copies like `cp -a`, so the files get new inodes.
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("made");
-    for entry in std::fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        let (kind, to) = (entry.file_type().expect("a type"), to.join(entry.file_name()));
-        match kind.is_dir() {
-            true => copy(&entry.path(), &to),
-            false => drop(std::fs::copy(entry.path(), to).expect("copied")),
-        }
-    }
-}
-
 #[test]
 fn a_rolled_back_directory_is_fenced_but_a_moved_one_is_not() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
+    let mut cluster = Cluster::grown(dir.path());
     let (data, backup) = (dir.path().join("n3"), dir.path().join("backup"));
     // Moved: every file is a new one, and nothing is missing.
     cluster.stop(2);
-    copy(&data, &backup);
+    copy_dir(&data, &backup);
     std::fs::remove_dir_all(&data).expect("removed");
-    copy(&backup, &data);
+    copy_dir(&backup, &data);
     cluster.start_seeded(2, &[]);
     cluster.ready(2);
     let writer = Writer::start(cluster.port);
@@ -254,13 +232,9 @@ fn a_rolled_back_directory_is_fenced_but_a_moved_one_is_not() {
     cluster.stop(2);
     // Yesterday's backup knows neither the term that n3 led nor what it acknowledged.
     std::fs::remove_dir_all(&data).expect("removed");
-    copy(&backup, &data);
+    copy_dir(&backup, &data);
     cluster.start_seeded(2, &[]);
-    let said = eventually("it says so", || {
-        let port = cluster.port + 2;
-        let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
-        (status == 503 && why.contains("fenced")).then_some(why)
-    });
+    let said = wait_not_ready(cluster.port + 2, &["fenced"]);
     assert!(said.contains("others remember more") && said.contains("cluster replace"), "{said}");
     assert!(said.contains("--set-aside"), "no advice costs the records: {said}");
     eventually("any node tells who is held, and why", || {
@@ -271,11 +245,7 @@ fn a_rolled_back_directory_is_fenced_but_a_moved_one_is_not() {
     // It stays fenced regardless of what its peers remember.
     cluster.stop(2);
     cluster.start_seeded(2, &[]);
-    eventually("it is held again", || {
-        let port = cluster.port + 2;
-        let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
-        (status == 503 && why.contains("others remember more")).then_some(())
-    });
+    wait_not_ready(cluster.port + 2, &["others remember more"]);
     // A second node with the same name would be unreachable while this one runs.
     cluster.start_as(3, binary(), "n3", &[]);
     eventually("the operator is told to stop it", || {
@@ -292,12 +262,9 @@ fn a_rolled_back_directory_is_fenced_but_a_moved_one_is_not() {
 #[test]
 fn leadership_goes_to_a_preferred_member_and_returns_after_its_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
-    let endpoint = format!("http://127.0.0.1:{}", cluster.port);
+    let mut cluster = Cluster::grown(dir.path());
     for (names, why) in [("n9", "is not a member"), ("", "names no member")] {
-        let slip =
-            holdfast(&["cluster", "rules", "--prefer-leaders", names, "--endpoint", &endpoint]);
+        let slip = cluster.run_at(0, &["cluster", "rules", "--prefer-leaders", names]);
         assert!(!slip.status.success() && stderr(&slip).contains(why), "{}", stderr(&slip));
     }
     let leads = |cluster: &Cluster| {
@@ -323,8 +290,7 @@ fn leadership_goes_to_a_preferred_member_and_returns_after_its_restart() {
 #[test]
 fn a_leader_rollback_within_its_own_term_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
+    let mut cluster = Cluster::grown(dir.path());
     cluster.cluster(0, &["transfer", "n1"]);
     let (data, backup) = (dir.path().join("n1"), dir.path().join("backup"));
     let mut leader = cluster.nodes[0].take().expect("it was started");
@@ -335,7 +301,7 @@ fn a_leader_rollback_within_its_own_term_is_detected() {
         .map(|node| node.pid())
         .collect();
     all.iter().for_each(|pid| kill(*pid, Signal::STOP));
-    copy(&data, &backup);
+    copy_dir(&data, &backup);
     all.iter().for_each(|pid| kill(*pid, Signal::CONT));
     for _ in 0..10 {
         eventually("a write", || {
@@ -346,7 +312,7 @@ fn a_leader_rollback_within_its_own_term_is_detected() {
     kill(leader.pid(), Signal::KILL);
     leader.ended();
     std::fs::remove_dir_all(&data).expect("removed");
-    copy(&backup, &data);
+    copy_dir(&backup, &data);
     cluster.start_seeded(0, &[]);
     eventually("it is held", || {
         let (status, why) =
@@ -363,12 +329,12 @@ fn a_rolled_back_bootstrap_node_does_not_lead_its_own_cluster() {
     let mut cluster = Cluster::of_one(dir.path(), &[]);
     let (data, backup) = (dir.path().join("n1"), dir.path().join("backup"));
     cluster.stop(0);
-    copy(&data, &backup);
+    copy_dir(&data, &backup);
     cluster.start_seeded(0, &[]);
     cluster.grow_to_three();
     cluster.stop(0);
     std::fs::remove_dir_all(&data).expect("removed");
-    copy(&backup, &data);
+    copy_dir(&backup, &data);
     cluster.start_seeded(0, &[]);
     let mut old = cluster.nodes[0].take().expect("it was started");
     assert_eq!(old.ended(), Some(3), "{}", old.text());
@@ -380,8 +346,7 @@ fn a_rolled_back_bootstrap_node_does_not_lead_its_own_cluster() {
 #[test]
 fn a_member_whose_directory_was_lost_is_replaced_under_its_name() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::of_one(dir.path(), &[]);
-    cluster.grow_to_three();
+    let mut cluster = Cluster::grown(dir.path());
     let writer = Writer::start(cluster.port);
     let mut lost = cluster.nodes[2].take().expect("it was started");
     kill(lost.pid(), Signal::KILL);
@@ -399,11 +364,8 @@ fn a_member_whose_directory_was_lost_is_replaced_under_its_name() {
     assert_eq!(cluster.voters(2), ["n1", "n2", "n3"]);
     assert_ne!(member(&cluster), before);
     // The old member returns, learns that it was removed, and does not disrupt the cluster.
-    let mut old = binary();
-    old.args(["serve", "--name", "n3", "--data-dir"]).arg(dir.path().join("lost"));
-    old.args(["--http-addr", &format!("127.0.0.1:{}", cluster.port + 3)]);
-    old.args(["--peer-addr", &cluster.peer(3)]);
-    old.args(["--initial-members", &format!("n1={}", cluster.peer(0))]);
+    let (seed, data) = (format!("n1={}", cluster.peer(0)), dir.path().join("lost"));
+    let old = serve_among("n3", &seed, cluster.port + 3, &data, &["--peer-addr", &cluster.peer(3)]);
     let mut old = Process::start(old);
     assert_eq!(old.ended(), Some(0), "{}", old.text());
     assert!(old.text().contains("was removed from the cluster"), "{}", old.text());

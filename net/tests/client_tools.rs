@@ -1,10 +1,9 @@
 //! The commands that talk to a cluster, as people and their scripts use them.
 
 use crate::common::{
-    Dev, Process, binary, eventually, holdfast, http, json, kill, listens, stderr, stdout,
+    Dev, Process, binary, eventually, feed, holdfast, http, json, kill, stderr, stdout, wait_ready,
 };
 use rustix::process::Signal;
-use std::io::Write;
 use std::process::{Command, Stdio};
 
 #[test]
@@ -19,22 +18,14 @@ fn a_value_goes_in_and_comes_out_byte_for_byte() {
     assert_eq!(dev.run(&["kv", "get", "file"]).stdout, bytes);
     let hex = dev.json(&["kv", "get", "file", "--json"])["value_hex"].clone();
     let hex = hex.as_str().expect("digits");
-    let swapped = dev.run(&["kv", "cas", "file", "text", "--expected-hex", hex]);
-    assert!(swapped.status.success(), "{}", stderr(&swapped));
+    dev.must(&["kv", "cas", "file", "text", "--expected-hex", hex]);
 
-    let piped = |words: &[&str], bytes: &[u8]| {
-        let mut command = binary();
-        command.args(dev.args(0, words)).stdin(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("it runs");
-        // The command may exit before it has read all input.
-        let sent = child.stdin.take().expect("piped").write_all(bytes);
-        (child.wait_with_output().expect("it ends"), sent)
-    };
-    assert!(piped(&["kv", "put", "piped", "-"], b"line\n").0.status.success());
+    let piped = |words: &[&str], bytes: &[u8]| feed(binary().args(dev.args(0, words)), bytes);
+    assert!(piped(&["kv", "put", "piped", "-"], b"line\n").status.success());
     assert_eq!(dev.run(&["kv", "get", "piped"]).stdout, b"line\n");
-    assert!(piped(&["kv", "cas", "piped", "-", "--expected", "line\n"], b"").0.status.success());
+    assert!(piped(&["kv", "cas", "piped", "-", "--expected", "line\n"], b"").status.success());
     assert_eq!(dev.run(&["kv", "get", "piped"]).stdout, b"");
-    let (refused, _) = piped(&["kv", "put", "piped", "-", "--json"], &vec![b'x'; 1 << 20]);
+    let refused = piped(&["kv", "put", "piped", "-", "--json"], &vec![b'x'; 1 << 20]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(stdout(&refused).contains("too_large"), "{}", stdout(&refused));
     dev.stop();
@@ -73,8 +64,7 @@ fn every_workload_verifies_and_incompatible_flags_are_rejected() {
 #[test]
 fn the_swap_workload_detects_an_unexpected_value() {
     for protocol in ["http", "binary"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let dev = Dev::start(dir.path(), 1, &[]);
+        let (_dir, dev) = Dev::temporary(1, &[]);
         let load = ["bench", "--json", "--op", "swap", "--clients", "1", "--seconds", "120"];
         let mut command = binary();
         command.args(dev.args(0, &load)).args(["--protocol", protocol]);
@@ -96,8 +86,7 @@ fn the_swap_workload_detects_an_unexpected_value() {
 
 #[test]
 fn values_may_begin_with_a_dash() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let url = dev.url(0);
     let cases: [&[&str]; 6] = [
         &["kv", "put", "t", "-5", "--endpoint", &url],
@@ -123,8 +112,7 @@ fn values_may_begin_with_a_dash() {
 
 #[test]
 fn key_listings_escape_control_characters() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     assert_eq!(stdout(&dev.run(&["kv", "list"])), "no keys\n");
     for key in ["app/a", "app/b", "other", "app/\u{1b}[31m"] {
         assert!(dev.run(&["kv", "put", key, "12"]).status.success());
@@ -197,9 +185,7 @@ fn commands_printed_by_dev_work_in_a_path_with_spaces() {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("exec {again}")]);
     let node = Process::start(command);
-    eventually("the node is back", || {
-        (listens(dev.http) && http(dev.http, "GET", "/readyz", b"").0 == 200).then_some(())
-    });
+    wait_ready(dev.http);
     drop(node);
     // Under `nohup` these tests, and `dev` with them, outlive a terminal.
     let status = std::fs::read_to_string("/proc/self/status").expect("this is Linux");

@@ -1,10 +1,8 @@
 //! Transactions, TTLs and locks of the Rust client, against real nodes.
 
-use crate::common::{Dev, PATIENCE, binary, kill};
+use crate::common::{Dev, PATIENCE, binary, kill, patient_options};
 use crate::logins::{secured, token};
-use holdfast_client::{
-    Client, Compare, Error, Level, LockLost, Operation, Options, Outcome, Transaction,
-};
+use holdfast_client::{Client, Compare, Error, Level, LockLost, Operation, Outcome, Transaction};
 use rustix::process::Signal;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -12,12 +10,8 @@ use tokio::time::{sleep, timeout};
 
 const LONG: Duration = Duration::from_secs(600);
 
-fn options() -> Options {
-    Options { timeout: PATIENCE, ..Options::default() }
-}
-
 fn connect(dev: &Dev) -> Client {
-    Client::with((0..dev.nodes).map(|node| dev.url(node)), options()).expect("endpoints")
+    Client::with((0..dev.nodes).map(|node| dev.url(node)), patient_options()).expect("endpoints")
 }
 
 fn put(key: &str, value: impl Into<bytes::Bytes>) -> Operation {
@@ -30,8 +24,7 @@ fn only(then: Vec<Operation>) -> Transaction {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_apply_exactly_once_while_the_leader_is_killed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let (client, (_, leader, _)) = (connect(&dev), dev.leader());
     let mut workers = JoinSet::new();
     for worker in 0..8 {
@@ -63,7 +56,7 @@ async fn transactions_are_authorized_and_bounded() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = secured(dir.path());
     let user = |name, grants| {
-        Client::with_token([dev.url(0)], options(), token(dir.path(), name, grants))
+        Client::with_token([dev.url(0)], patient_options(), token(dir.path(), name, grants))
             .expect("a client")
     };
     let (admin, bob) = (user("alice", &[]), user("bob", &["write:keys:app/*"]));
@@ -100,8 +93,7 @@ async fn transactions_are_authorized_and_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_expires_and_only_its_own_write_renews_it() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = connect(&dev);
     let index = client.put_with_ttl("k", "v", LONG).await.expect("stored");
     let left = dev.json(&["kv", "get", "k", "--json"])["ttl_ms"].as_u64();
@@ -121,8 +113,7 @@ async fn a_key_expires_and_only_its_own_write_renews_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_excludes_clients_and_the_command_and_fences_its_last_holder() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = connect(&dev);
     let first = client.lock("job", LONG).await.expect("it is free");
     assert!(client.try_lock("job", LONG).await.expect("a response").is_none());
@@ -154,8 +145,7 @@ async fn a_lock_excludes_clients_and_the_command_and_fences_its_last_holder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_survives_a_hung_leader_and_is_lost_without_a_quorum() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let (client, (_, leader, position), ttl) =
         (connect(&dev), dev.leader(), Duration::from_secs(9));
     let follower = dev.status()["members"][usize::from(position + 1) % 3]["pid"].as_u64();

@@ -2,10 +2,10 @@
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, holdfast, http, kill, listens, metric, stderr,
+    Dev, Process, done, eventually, holdfast, http, kill, listens, metric, put_keys, restart,
+    serve_among, stderr, wait_ready,
 };
 use rustix::process::Signal;
-use std::process::Command;
 
 /// True if all members are healthy and hold the same state.
 fn agree(dev: &Dev) -> bool {
@@ -19,17 +19,9 @@ fn agree(dev: &Dev) -> bool {
         })
 }
 
-fn restart(line: &str) -> Process {
-    let mut words = line.split(' ');
-    let mut command = Command::new(words.next().expect("an executable"));
-    command.args(words);
-    Process::start(command)
-}
-
 #[test]
 fn three_nodes_keep_topics_through_kill_9_of_the_leader() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let created = dev.json(&["topic", "create", "orders", "--partitions", "3", "--json"]);
     assert_eq!(created["partitions"], 3);
     let seen = eventually("the topic is read through another node", || {
@@ -42,8 +34,7 @@ fn three_nodes_keep_topics_through_kill_9_of_the_leader() {
     kill(pid, Signal::KILL);
     let survivor = dev.args((at + 1) % 3, &["topic", "create", "payments", "--json"]);
     let survivor: Vec<_> = survivor.iter().map(String::as_str).collect();
-    let created = holdfast(&survivor[..survivor.len() - 4]);
-    assert!(created.status.success(), "{}", stderr(&created));
+    done(&holdfast(&survivor[..survivor.len() - 4]));
 
     let line = dev.process.wait_for_line("the line that starts the node again", |line| {
         line.contains("holdfast serve --config ")
@@ -89,8 +80,7 @@ fn killing_dev_stops_its_nodes_and_loses_no_acknowledged_write() {
     drop(dev);
 
     let dev = Dev::start_at(&dir.path().join("cluster"), 3, base, &["--snapshot-entries", "50"]);
-    let check = dev.run(&["bench", "--check", ledger]);
-    assert!(check.status.success(), "{}", stderr(&check));
+    dev.must(&["bench", "--check", ledger]);
     let snapshots: u64 = (0..3).map(|i| metric(base + i, "holdfast_snapshot_index")).sum();
     assert!(snapshots > 0, "snapshots are taken");
 
@@ -104,8 +94,7 @@ fn killing_dev_stops_its_nodes_and_loses_no_acknowledged_write() {
 
 #[test]
 fn a_stopping_leader_transfers_leadership_first() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("all have it", || agree(&dev).then_some(()));
     let (name, pid, _) = dev.leader();
@@ -126,14 +115,10 @@ fn a_stopping_leader_transfers_leadership_first() {
 
 #[test]
 fn without_a_quorum_writes_time_out_and_reads_continue() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("all have it", || agree(&dev).then_some(()));
-    let status = dev.status();
-    for member in &status["members"].as_array().expect("members")[1..] {
-        kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    }
+    dev.kill_all_but(0);
     eventually("the survivor is not ready", || {
         (http(dev.http, "GET", "/readyz", b"").0 == 503).then_some(())
     });
@@ -163,24 +148,16 @@ fn without_a_quorum_writes_time_out_and_reads_continue() {
 
 #[test]
 fn every_acknowledged_write_of_a_single_node_was_synced() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let before = metric(dev.http, "holdfast_job_seconds_count{job=\"persist\"}");
-    for i in 0..10 {
-        let (status, body) = http(dev.http, "PUT", &format!("/v1/kv/k{i}"), b"v");
-        assert_eq!(status, 200, "{body}");
-    }
+    put_keys(dev.http, 10, b"v");
     let syncs = metric(dev.http, "holdfast_job_seconds_count{job=\"persist\"}") - before;
     assert!(syncs >= 10, "{syncs} syncs for 10 writes one after the other");
     let (_, pid, _) = dev.leader();
     kill(pid, Signal::KILL);
-    let line = dev.process.wait_for_line("the line that starts the node again", |line| {
-        line.contains("holdfast serve --config ")
-    });
+    let line = dev.restart_line("n1");
     let again = restart(&line);
-    eventually("the node is ready again", || {
-        (listens(dev.http) && http(dev.http, "GET", "/readyz", b"").0 == 200).then_some(())
-    });
+    wait_ready(dev.http);
     for i in 0..10 {
         assert_eq!(http(dev.http, "GET", &format!("/v1/kv/k{i}"), b""), (200, "v".to_owned()));
     }
@@ -225,17 +202,13 @@ fn a_new_dev_cluster_has_three_rules_on_and_a_restart_keeps_changes() {
 fn an_empty_node_started_with_existing_waits_and_says_so() {
     let dir = tempfile::tempdir().expect("a directory");
     let base = common::free_ports(2);
-    let mut command = binary();
-    command.args(["serve", "--name", "n1", "--http-addr", &format!("127.0.0.1:{base}")]);
-    command.args(["--initial-members", &format!("n1=127.0.0.1:{}", base + 1)]);
-    command.arg("--data-dir").arg(dir.path().join("n1"));
-    let mut node = Process::start(command);
+    let members = format!("n1=127.0.0.1:{}", base + 1);
+    let mut node = Process::start(serve_among("n1", &members, base, &dir.path().join("n1"), &[]));
     node.wait_for_line("a log line", |line| line.contains("waiting to join a cluster"));
     common::wait_not_ready(base, &["waiting to join a cluster"]);
     let (status, body) = http(base, "GET", "/v1/kv/a", b"");
     assert!(status == 503 && body.contains("not_ready"), "{status} {body}");
     let (_, body) = http(base, "GET", "/v1/status", b"");
     assert!(body.contains("\"role\":\"waiting\""), "{body}");
-    kill(node.pid(), Signal::TERM);
-    assert_eq!(node.ended(), Some(0), "{}", node.text());
+    node.stop();
 }

@@ -1,6 +1,6 @@
 //! Schema compatibility, expected versions and the visibility timeout, on real nodes.
 
-use crate::common::{Dev, http, http_with, stderr, stdout};
+use crate::common::{Dev, get_json, http, http_json, http_with, stderr, stdout};
 use serde_json::{Value, json};
 
 const INTEGER: &str = r#"{"type": "integer"}"#;
@@ -9,8 +9,7 @@ const NUMBER: &str = r#"{"type": "number"}"#;
 fn call(dev: &Dev, request: &str, headers: &[&str], body: &str) -> (u16, Value) {
     let (method, path) = request.split_once(' ').expect("a method and a path");
     let path = format!("/v1/{path}?timeout_ms=60000");
-    let (status, text) = http_with(dev.http, method, &path, headers, body.as_bytes());
-    (status, serde_json::from_str(&text).expect("JSON"))
+    http_json(dev.http, method, &path, headers, body)
 }
 
 /// Sends each request, and checks its status and a part of its response.
@@ -26,8 +25,7 @@ fn expect(dev: &Dev, requests: &[(&str, &str, u16, &str)]) {
 
 #[test]
 fn each_kind_of_compatibility_accepts_and_rejects_versions() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let (add, alter) = ("POST topics/t/schemas", "PATCH topics/t");
     let used = || call(&dev, "GET members", &[], "").1["entry_types"]["used"].as_u64();
     expect(
@@ -74,8 +72,7 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
 
 #[test]
 fn links_stay_compatible_when_either_topic_gets_a_new_version() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let topic = |name, of, required, link: Value| {
         json!({ "name": name, "partitions": 1, "schema": { "type": of }, "compatibility": required, "link": link })
             .to_string()
@@ -106,8 +103,7 @@ fn links_stay_compatible_when_either_topic_gets_a_new_version() {
 
 #[test]
 fn only_one_of_several_concurrent_versions_is_added() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     let strict =
         r#"{"name": "strict", "partitions": 1, "compatibility": "backward", "schema": false}"#;
     expect(
@@ -156,8 +152,7 @@ fn only_one_of_several_concurrent_versions_is_added() {
 
 #[test]
 fn the_visibility_timeout_is_set_altered_and_cleared() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let run = |line: &str| dev.run(&Vec::from_iter(line.split(' ')));
     for (line, expected) in [
         ("topic create t --visibility-timeout 30s --compatibility full", json!(30_000)),
@@ -167,8 +162,7 @@ fn the_visibility_timeout_is_set_altered_and_cleared() {
     ] {
         let output = run(line);
         assert!(output.status.success(), "{line}: {}", stderr(&output));
-        let listed: Value =
-            serde_json::from_str(&http(dev.http, "GET", "/v1/topics", b"").1).expect("JSON");
+        let listed = get_json(dev.http, "/v1/topics");
         assert_eq!(listed["topics"][0]["visibility_timeout_ms"], expected, "{line}");
     }
     let text = stdout(&run("topic describe t"));

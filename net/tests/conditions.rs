@@ -1,16 +1,13 @@
 //! `If-Match` and `If-None-Match` are evaluated or rejected on every route that writes.
 
-use crate::common::{Dev, http, http_with};
+use crate::common::{Dev, get_json, http_with};
 use crate::stale_access::{ADMIN, bearer, done, owner, user};
-use serde_json::Value;
 
 #[test]
 fn no_write_ignores_an_entity_tag_that_matches_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let alice = bearer(&user(dev.http, &owner(&dir.path().join("n1")), "alice", ADMIN));
-    let api: Value =
-        serde_json::from_str(&http(dev.http, "GET", "/v1/openapi.json", b"").1).expect("JSON");
+    let api = get_json(dev.http, "/v1/openapi.json");
     let mut checked = 0;
     for (template, methods) in api["paths"].as_object().expect("paths") {
         let segments = template.split('/').map(|s| if s.starts_with('{') { "1" } else { s });
@@ -34,8 +31,7 @@ fn no_write_ignores_an_entity_tag_that_matches_nothing() {
 
 #[test]
 fn conditions_on_existence_are_evaluated_or_rejected() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let alice = bearer(&user(dev.http, &owner(&dir.path().join("n1")), "alice", ADMIN));
     for name in ["parent", "child"] {
         let topic = format!(r#"{{"name":"{name}","partitions":1}}"#);

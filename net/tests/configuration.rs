@@ -1,7 +1,8 @@
 //! A configuration either works as intended, or is rejected with the key and a remedy.
 
 use crate::common::{
-    Process, binary, eventually, free_ports, holdfast, http, json, stderr, stdout,
+    Process, binary, done, eventually, free_ports, holdfast, http, json, serve_among, stderr,
+    stdout,
 };
 use serde_json::Value;
 use std::path::Path;
@@ -243,12 +244,15 @@ fn clients_and_members_interpret_base_urls_alike() {
     let urls = ["http://127.0.0.1:{}/holdfast/n1", "http://0.0.0.0:{}", "http://127.0.0.1:{}/"];
     let mut nodes = Vec::new();
     for (port, (name, url)) in (port..).zip(["n1", "n2", "n3"].into_iter().zip(urls)) {
-        let mut command = binary();
-        command.args(["serve", "--cluster-state", "new", "--initial-members", &members]);
-        command.args(["--name", name, "--http-addr", &format!("127.0.0.1:{port}")]);
-        command.args(["--http-advertise", &url.replace("{}", &port.to_string())]);
-        command.arg("--data-dir").arg(dir.path().join(name));
-        nodes.push(Process::start(command));
+        let url = url.replace("{}", &port.to_string());
+        let more = ["--cluster-state", "new", "--http-advertise", url.as_str()];
+        nodes.push(Process::start(serve_among(
+            name,
+            &members,
+            port,
+            &dir.path().join(name),
+            &more,
+        )));
     }
     for (port, node) in (port..).zip(&nodes) {
         wait_until_ready(node, port);
@@ -300,7 +304,7 @@ fn a_relative_path_in_the_file_is_relative_to_the_file() {
     let resolves_to = |expected: &Path, warns: bool| {
         let args = ["config", "check", "--json", "--config", "../etc/holdfast.toml"];
         let output = binary().args(args).current_dir(&elsewhere).output().expect("it runs");
-        let found: Value = serde_json::from_str(&crate::users::done(&output)).expect("JSON");
+        let found: Value = serde_json::from_str(&done(&output)).expect("JSON");
         let data_dir = Path::new(found["settings"]["data_dir"]["value"].as_str().expect("a path"));
         let parent = data_dir.parent().expect("absolute").canonicalize().expect("it exists");
         assert_eq!(parent, expected, "{found}");

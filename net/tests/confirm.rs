@@ -1,15 +1,12 @@
 //! The confirmation that a broker requests before it deletes data, on real processes.
 
-use crate::common::{Dev, eventually, http, kill, stderr, stdout};
-use rustix::process::Signal;
+use crate::common::{Dev, call_json, eventually, http, stderr, stdout};
 use serde_json::{Value, json};
 
 /// Queries one node, and returns the status and response.
 fn confirm(port: u16, name: &str, incarnation: u64, within_ms: u32) -> (u16, Value) {
-    let body = json!({ "kind": "topic", "name": name, "incarnation": incarnation }).to_string();
-    let path = format!("/v1/confirm?timeout_ms={within_ms}");
-    let (status, text) = http(port, "POST", &path, body.as_bytes());
-    (status, serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}")))
+    let body = json!({ "kind": "topic", "name": name, "incarnation": incarnation });
+    call_json(port, "POST", &format!("/v1/confirm?timeout_ms={within_ms}"), &body)
 }
 
 /// Waits for a definite verdict. A node that has just started scans its store first.
@@ -27,8 +24,7 @@ fn create(dev: &Dev, name: &str) -> u64 {
 
 #[test]
 fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let first = create(&dev, "orders");
     for node in 0..3 {
         let said = definite(dev.http + node, "orders", first);
@@ -66,9 +62,7 @@ fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
     assert_eq!(said["verdict"], "live", "{said}");
 
     let survivor = u16::try_from(0).expect("small");
-    for member in &dev.status()["members"].as_array().expect("members")[1..] {
-        kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    }
+    dev.kill_all_but(survivor);
     let (status, said) = confirm(dev.http + survivor, "orders", first, 500);
     assert_eq!((status, &said["verdict"]), (503, &"unknown".into()), "{said}");
     let args = ["topic", "confirm-gone", "orders", "--incarnation", &incarnation, "--timeout", "1"];
@@ -79,8 +73,7 @@ fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
 
 #[test]
 fn an_invalid_request_is_rejected_with_its_reason() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let long = format!(r#"{{"kind":"topic","name":"{}","incarnation":1}}"#, "x".repeat(5000));
     for (body, word) in [
         (r#"{"kind":"topic"}"#, "incarnation"),

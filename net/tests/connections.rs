@@ -1,7 +1,8 @@
 //! All protocols share one connection budget, which leaves room for probes, status and renewals.
 
 use crate::common::{
-    PATIENCE, Process, eventually, holdfast, http, metric, single_after, wait_for_connections,
+    PATIENCE, Process, eventually, holdfast, http, metric, send_raw, single_after,
+    wait_for_connections,
 };
 use crate::etcd_client::*;
 use crate::history::enable;
@@ -19,12 +20,6 @@ const FULL: &str = "14 this node has reached its";
 /// A node with the default settings, after `ulimit` with these arguments.
 fn limited(data: &Path, ulimit: &str) -> (Process, u16) {
     single_after(&format!("ulimit {ulimit}; "), data, &[])
-}
-
-fn connect(port: u16, first_bytes: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    stream.write_all(first_bytes.as_bytes()).expect("the node reads");
-    stream
 }
 
 /// Repeats a call while the node ends it as a brief one, which happens if the machine is slow.
@@ -122,11 +117,11 @@ async fn a_node_at_its_file_limit_keeps_room_for_probes_renewals_and_its_own_fil
     let lease = Grpc::connect(port).await.lease().await;
     let mut unfinished = Vec::new();
     eventually("no connection can be evicted", || {
-        unfinished.push(connect(port, "GET /livez HTTP/1.1\r\n"));
+        unfinished.push(send_raw(port, b"GET /livez HTTP/1.1\r\n"));
         (http(port, "GET", "/v1/kv/a", b"").0 == 503).then_some(())
     });
     // These fill the extra connections.
-    unfinished.extend((0..100).map(|n| connect(port, &"GET /"[..n % 2 * 5])));
+    unfinished.extend((0..100).map(|n| send_raw(port, &b"GET /"[..n % 2 * 5])));
     serves_probes_status_and_renewals(port, lease).await;
     Grpc::connect(port).await.put("a", "").await;
     assert!(metric(port, "process_open_fds") < 150);

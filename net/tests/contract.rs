@@ -2,12 +2,11 @@
 //! response key and metric in `fixtures/8d5372e/contract.txt` still exists with the same type.
 
 use crate::common;
-use crate::common::{Cluster, binary, command, eventually, metric};
+use crate::common::{Cluster, binary, command, eventually, exchange, metric};
 use crate::released;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -126,16 +125,11 @@ impl Asking<'_> {
         let mut words = request.splitn(3, ' ');
         let (method, path) = (words.next().expect("a method"), words.next().expect("a path"));
         let body = words.next().unwrap_or_default();
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).expect("the node listens");
         let length = body.len();
-        write!(
-            stream,
+        let request = format!(
             "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
-        )
-        .expect("the node reads");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("the node answers");
-        let (head, text) = answer.split_once("\r\n\r\n").expect("a head");
+        );
+        let (head, text) = exchange(self.port, &request);
         let status = format!("status {}", head.split(' ').nth(1).expect("a status"));
         let mut keys = BTreeMap::new();
         for line in head.lines().filter(|line| line.starts_with("holdfast-")) {
@@ -144,7 +138,7 @@ impl Asking<'_> {
             keys.insert(format!("{name}:"), number.to_owned());
         }
         let json = if head.contains("content-type: application/json") {
-            serde_json::from_str(text).expect("JSON")
+            serde_json::from_str(&text).expect("JSON")
         } else {
             Value::Null
         };
@@ -155,7 +149,7 @@ impl Asking<'_> {
             let (name, kind) = line.split_once(' ').expect("a name and a type");
             keys.insert(name.to_owned(), kind.to_owned());
         }
-        (Answer { status, keys, text: text.to_owned() }, json)
+        (Answer { status, keys, text }, json)
     }
 }
 

@@ -1,11 +1,9 @@
 //! The conventions of the command line, checked for every command where possible.
 
-use crate::common::{binary, holdfast, stderr, stdout};
+use crate::common::{binary, done, fed, holdfast, parse_json, stderr, stdout};
 use crate::logins::{secured, token};
-use crate::users::{done, fed};
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
-use serde_json::Value;
 use std::process::Output;
 
 /// Every visible command with its path, such as `kv put`.
@@ -107,7 +105,7 @@ fn duration_settings_accept_units_from_every_source() {
                     "variable" => check.env(format!("HOLDFAST_{}", id.to_uppercase()), &value),
                     _ => check.arg("--config=file"),
                 };
-                let report = parsed(&done(&check.output().expect("it runs")));
+                let report = parse_json(&done(&check.output().expect("it runs")));
                 assert_eq!(report["settings"][&key]["value"], ms, "{key} = {value} in a {source}");
             }
         }
@@ -163,10 +161,6 @@ fn errors_contain_no_footer_or_control_character() {
     assert!(error.contains("line 1") && !error.contains('\r'), "{error}");
 }
 
-fn parsed(text: &str) -> Value {
-    serde_json::from_str(text).expect("JSON")
-}
-
 #[test]
 fn conventions_hold_against_a_node() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -201,9 +195,9 @@ fn conventions_hold_against_a_node() {
     }
     let health = as_user("bob", "health", "");
     assert_eq!((health.status.code(), &*stdout(&health)), (Some(3), "unknown\n"));
-    assert_eq!(parsed(&stdout(&as_user("bob", "health --json", "")))["code"], "forbidden");
+    assert_eq!(parse_json(&stdout(&as_user("bob", "health --json", "")))["code"], "forbidden");
     let bench = as_user("alice", "bench --clients 1 --duration 2s --json", "");
-    assert!(parsed(&done(&bench))["ops"].as_u64() > Some(0));
+    assert!(parse_json(&done(&bench))["ops"].as_u64() > Some(0));
     assert_eq!(stderr(&bench).contains("--release"), cfg!(debug_assertions));
 }
 

@@ -3,55 +3,24 @@
 
 use crate::common;
 use crate::common::{
-    Dev, eventually, holdfast, http, kill, killed, metric, restart, stderr, stdout,
+    Dev, damage_entries, damage_headers, eventually, holdfast, http, killed, local_status,
+    log_dump, metric, put_keys, restart, stderr, stdout,
 };
-use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-fn local(port: u16) -> Option<Value> {
-    if !common::listens(port) {
-        return None;
-    }
-    let (_, body) = http(port, "GET", "/v1/status?scope=local", b"");
-    serde_json::from_str(&body).ok()
-}
-
 /// A cluster of three that holds forty keys, in logs of several segments, and was then killed.
 fn cluster(dir: &Path) -> (Dev, Vec<String>) {
     let dev = Dev::start(dir, 3, &["--segment-bytes", "65536"]);
-    for i in 0..40 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &[b'v'; 100]).0, 200);
-    }
+    put_keys(dev.http, 40, &[b'v'; 100]);
     common::wait_for_key(&dev, "k39");
     // Two watermarks after the last write mark it as durable.
     std::thread::sleep(std::time::Duration::from_millis(1500));
     let lines = killed(&dev);
     (dev, lines)
-}
-
-fn flip(path: &Path, offset: u64) {
-    let mut bytes = std::fs::read(path).expect("a segment");
-    bytes[usize::try_from(offset).expect("small")] ^= 0x40;
-    std::fs::write(path, bytes).expect("written");
-}
-
-/// Corrupts every third entry of a log, and returns how many.
-fn damage_entries(data: &Path) -> usize {
-    let dump = holdfast(&["log", "dump", data.to_str().expect("UTF-8"), "--json"]);
-    let lines = stdout(&dump);
-    let records = lines.lines().map(|line| serde_json::from_str(line).expect("JSON lines"));
-    let commands = |r: &Value| r["kind"] == "entry" && r["len"].as_u64() > Some(100);
-    let entries: Vec<Value> = records.filter(commands).collect();
-    let hit = entries.iter().step_by(3);
-    for entry in hit.clone() {
-        let file = data.join(entry["file"].as_str().expect("a file"));
-        flip(&file, entry["offset"].as_u64().expect("an offset") + 70);
-    }
-    hit.count()
 }
 
 /// Every file that a fenced member must not change.
@@ -77,7 +46,7 @@ fn a_node_reports_corruption_until_peers_repair_it() {
     let second = restart(&lines[1]);
     // No repair is possible while it runs alone.
     let status = eventually("it says that it is damaged", || {
-        local(dev.http + 1).filter(|status| !status["damaged"].is_null())
+        local_status(dev.http + 1).filter(|status| !status["damaged"].is_null())
     });
     assert_eq!(status["damaged"]["count"], count, "{status}");
     assert_eq!(status["healthy"], false, "{status}");
@@ -90,7 +59,7 @@ fn a_node_reports_corruption_until_peers_repair_it() {
     assert!(line.contains("keep those running, and replace this disk"), "{line}");
     let _third = restart(&lines[2]);
     eventually("everything is back", || {
-        let status = local(dev.http + 1)?;
+        let status = local_status(dev.http + 1)?;
         (status["damaged"].is_null() && status["healthy"] == true).then_some(())
     });
     assert_eq!(metric(dev.http + 1, "holdfast_repaired_entries_total"), count as u64);
@@ -99,20 +68,15 @@ fn a_node_reports_corruption_until_peers_repair_it() {
         assert_eq!(status, 200, "{body}");
     }
     let _first = restart(&lines[0]);
-    eventually("all are healthy", || {
-        let members = dev.status()["members"].as_array().cloned()?;
-        members.iter().all(|member| member["healthy"] == true).then_some(())
-    });
+    dev.wait_healthy();
     let verify = holdfast(&["log", "verify", dir.path().join("n2").to_str().expect("UTF-8")]);
     assert!(!stdout(&verify).contains("to be repaired"), "{}", stdout(&verify));
 }
 
 /// Every second of the first entries that hold a key. Later writes have sealed their segments.
 fn hit(data: &Path, count: usize) -> Vec<Value> {
-    let dump = holdfast(&["log", "dump", data.to_str().expect("UTF-8"), "--json"]);
-    let lines = stdout(&dump);
-    let records = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let commands = records.filter(|r| r["entry"]["command"] == "kv_put");
+    let (_, records) = log_dump(data, &[]);
+    let commands = records.into_iter().filter(|r| r["entry"]["command"] == "kv_put");
     let hit: Vec<Value> = commands.step_by(2).take(count).collect();
     assert_eq!(hit.len(), count, "the log holds some");
     hit
@@ -141,7 +105,7 @@ fn the_scrubber_finds_corruption_and_peers_repair_it() {
     // By then startup verification and log replay are complete, and the scrub has not started. Any
     // later read would find the corruption before the scrubber does.
     eventually("it holds the last key", || {
-        local(dev.http + 1)?;
+        local_status(dev.http + 1)?;
         (http(dev.http + 1, "GET", "/v1/kv/k39", b"").0 == 200).then_some(())
     });
     rot(&data, &hit);
@@ -151,7 +115,7 @@ fn the_scrubber_finds_corruption_and_peers_repair_it() {
     });
     eventually("both are back", || {
         let back = metric(dev.http + 1, "holdfast_repaired_entries_total") == 2;
-        let status = local(dev.http + 1)?;
+        let status = local_status(dev.http + 1)?;
         (back && status["damaged"].is_null() && status["healthy"] == true).then_some(())
     });
     for (node, found) in [(0, 0), (1, 2), (2, 0)] {
@@ -168,12 +132,9 @@ fn the_scrubber_finds_corruption_and_peers_repair_it() {
 
 #[test]
 fn a_single_voter_continues_after_finding_unrepairable_corruption() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &["--segment-bytes", "65536"]);
+    let (dir, dev) = Dev::temporary(1, &["--segment-bytes", "65536"]);
     let value = vec![b'x'; 2000];
-    for i in 0..60 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &value).0, 200);
-    }
+    put_keys(dev.http, 60, &value);
     let data = dir.path().join("n1");
     rot(&data, &hit(&data, 1));
     eventually("the scrub has found it", || {
@@ -190,21 +151,12 @@ fn a_node_with_an_unverifiable_log_is_fenced_and_changes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let (dev, lines) = cluster(dir.path());
     let data = dir.path().join("n3");
-    let names = std::fs::read_dir(data.join("log")).expect("a log");
-    let newest = names
-        .map(|entry| entry.expect("the directory stays").path())
-        .filter(|path| path.file_name().is_some_and(|n| n.to_string_lossy().starts_with('0')))
-        .max()
-        .expect("a segment");
-    // Corrupt both header copies, so the position of the records is unknown.
-    for offset in [48, 4096 + 48] {
-        flip(&newest, offset);
-    }
+    damage_headers(&data);
     let before = evidence(&data);
     let (_first, _second) = (restart(&lines[0]), restart(&lines[1]));
     let mut held = restart(&lines[2]);
     let status = eventually("it says that it is held", || {
-        local(dev.http + 2).filter(|status| !status["held"].is_null())
+        local_status(dev.http + 2).filter(|status| !status["held"].is_null())
     });
     assert_eq!(status["healthy"], false, "{status}");
     assert_eq!(metric(dev.http + 2, "holdfast_held"), 1);
@@ -214,7 +166,7 @@ fn a_node_with_an_unverifiable_log_is_fenced_and_changes_nothing() {
         line.contains("this member is fenced") && line.contains("holdfast log verify")
     });
     eventually("the others serve", || {
-        local(dev.http)?;
+        local_status(dev.http)?;
         let write = http(dev.http, "PUT", "/v1/kv/after", b"x");
         (write.0 == 200).then_some(())
     });
@@ -226,8 +178,7 @@ fn a_node_with_an_unverifiable_log_is_fenced_and_changes_nothing() {
         assert!(body.contains("this member is fenced") && body.contains("ask another"), "{body}");
         assert!(body.contains("\"may_commit\":false"), "{body}");
     }
-    kill(held.pid(), Signal::TERM);
-    assert_eq!(held.ended(), Some(0), "{}", held.text());
+    held.stop();
     assert!(evidence(&data) == before, "not a byte has changed");
     let alone = holdfast(&["log", "verify", data.to_str().expect("UTF-8")]);
     assert_eq!(alone.status.code(), Some(1), "{}", stderr(&alone));

@@ -1,23 +1,18 @@
 //! Disaster recovery from an exported image, or from one surviving member of three.
 
 use crate::common::{
-    Cluster, Process, address, binary, eventually, free_ports, holdfast, http, json, listens,
-    serve, stderr, stdout,
+    Cluster, Process, address, binary, contents, eventually, free_ports, holdfast, http, json,
+    serve, stderr, stdout, text, until_ok, wait_ready,
 };
 use crate::released::lone;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const KEYS: u32 = 50;
 
 fn formed(dir: &Path) -> Cluster {
-    let mut trio = Cluster::over(dir);
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let trio = Cluster::of_three(dir, &[]);
     for key in 0..KEYS {
         let put = http(trio.port, "PUT", &format!("/v1/kv/k{key}"), key.to_string().as_bytes());
         assert_eq!(put.0, 200, "{}", put.1);
@@ -29,9 +24,7 @@ fn formed(dir: &Path) -> Cluster {
 /// write is made without n3.
 fn crash_with_everything_on_n1(trio: &mut Cluster) {
     trio.kill(2);
-    eventually("a write that needs n1", || {
-        (http(trio.port, "PUT", "/v1/kv/last", b"").0 == 200).then_some(())
-    });
+    until_ok("a write that needs n1", trio.port, "PUT", "/v1/kv/last", b"");
     (0..2).for_each(|node| trio.kill(node));
 }
 
@@ -42,10 +35,6 @@ fn has_all(port: u16) {
     }
 }
 
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
-}
-
 #[test]
 fn a_cluster_bootstraps_from_an_image_exported_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -54,8 +43,7 @@ fn a_cluster_bootstraps_from_an_image_exported_under_load() {
     let mut load = binary();
     load.args(trio.args(&["bench", "--clients", "8", "--seconds", "3"]));
     let mut load = Process::start(load);
-    let export = trio.args(&["export", text(&image), "--json"]);
-    let export: Value = json(&export.iter().map(String::as_str).collect::<Vec<_>>());
+    let export = trio.json(&["export", text(&image), "--json"]);
     assert!(export["rows"]["kv"].as_u64() >= Some(u64::from(KEYS)), "{export}");
     assert_eq!(load.ended(), Some(0), "{}", load.text());
     // Export replaces the target of a symlink, and never replaces a special file.
@@ -152,17 +140,8 @@ fn one_member_recovers_after_permanent_quorum_loss() {
     let endpoint = format!("http://127.0.0.1:{port}");
     let join = holdfast(&["cluster", "join", "n2", "--endpoint", &endpoint, "--timeout", "60"]);
     assert!(join.status.success(), "{}", stderr(&join));
-    eventually("n2 is ready", || {
-        (listens(ports) && http(ports, "GET", "/readyz", b"").0 == 200).then_some(())
-    });
+    wait_ready(ports);
     has_all(ports);
-}
-
-fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flat_map(|it| files(&it.expect("an entry").path())).collect(),
-        Err(_) => [(path.to_owned(), fs::read(path).expect("a file"))].into(),
-    }
 }
 
 #[test]
@@ -183,11 +162,11 @@ fn a_preview_changes_nothing_and_a_restore_in_place_keeps_the_records() {
     }
     crash_with_everything_on_n1(&mut trio);
     fs::remove_file(data.join("lock")).expect("removed");
-    let (before, records) = (files(&data), files(&data.join("data")));
+    let (before, records) = (contents(&data), contents(&data.join("data")));
     run(&set_aside[..2], 1, "holds the state");
     run(&export, 0, "is intact");
     run(&import(text(&image)), 1, "--set-aside");
-    assert!(files(&data) == before);
+    assert!(contents(&data) == before);
 
     run(&set_aside, 0, "before-recovery-1");
     run(&set_aside, 0, "no Raft state");
@@ -196,7 +175,7 @@ fn a_preview_changes_nothing_and_a_restore_in_place_keeps_the_records() {
     trio.kill(0);
     run(&import("/dev/null"), 1, "nothing was imported");
     run(&import(text(&image)), 0, "only member");
-    assert!(files(&data.join("data")) == records);
+    assert!(contents(&data.join("data")) == records);
     let (_node, port) = lone(&data);
     has_all(port);
 

@@ -1,21 +1,17 @@
 //! Disk faults under a running node: no space, and removed directories.
 
-use crate::common::{eventually, http, single, single_after};
+use crate::common::{SMALL_DISK, eventually, get_json, http, single, single_after};
 use serde_json::Value;
 use std::io::ErrorKind;
 
 fn member(port: u16) -> Value {
-    let (_, body) = http(port, "GET", "/v1/status?scope=local", b"");
-    serde_json::from_str(&body).expect("JSON")
+    get_json(port, "/v1/status?scope=local")
 }
 
-/// A file size limit simulates a full disk, and needs no privileges.
 #[test]
 fn a_full_node_rejects_writes_and_serves_reads() {
     let dir = tempfile::tempdir().expect("a directory");
-    // Blocks of 512 bytes in some shells, of 1024 in others: 2 MiB or 4.
-    let limited = "trap '' XFSZ; ulimit -f 4096; ";
-    let (mut node, port) = single_after(limited, dir.path(), &["--segment-bytes", "262144"]);
+    let (mut node, port) = single_after(SMALL_DISK, dir.path(), &["--segment-bytes", "262144"]);
     let value = vec![b'x'; 50_000];
     let mut acknowledged = 0;
     let refusal = eventually("a write is refused", || {

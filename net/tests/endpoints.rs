@@ -1,6 +1,6 @@
 //! How commands choose their endpoints, and fail over between them.
 
-use crate::common::{Dev, Process, binary, eventually, holdfast, http, stderr, stdout};
+use crate::common::{Dev, Process, binary, done, eventually, holdfast, http, stderr, stdout};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -87,11 +87,9 @@ fn copy(mut from: TcpStream, mut to: TcpStream, decide: impl Fn(&[u8]) -> Option
 
 #[test]
 fn endpoints_come_from_a_comma_list_or_the_variable_and_the_flag_wins() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let ((_listener, silent), url) = (hung(), dev.url(0));
-    let put = holdfast(&["kv", "put", "k", "v", "--endpoint", &format!("{silent}, {url},")]);
-    assert!(put.status.success(), "{}", stderr(&put));
+    done(&holdfast(&["kv", "put", "k", "v", "--endpoint", &format!("{silent}, {url},")]));
     let run = |variable: &str, args: &[&str]| {
         binary().env("HOLDFAST_ENDPOINT", variable).args(args).output().expect("it runs")
     };
@@ -149,14 +147,12 @@ fn no_command_waits_for_a_hung_endpoint() {
 
 #[test]
 fn failover_applies_a_write_once() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let proxies = [(); 2].map(|()| Proxy::start(dev.http, Writes::LoseResponse));
     let lossy = format!("{},{}", proxies[0].url, proxies[1].url);
     // A second execution would find the key and fail.
     let all = format!("{lossy},{}", dev.url(0));
-    let created = holdfast(&["kv", "cas", "k", "v", "--timeout", "60", "--endpoint", &all]);
-    assert!(created.status.success(), "{}", stderr(&created));
+    done(&holdfast(&["kv", "cas", "k", "v", "--timeout", "60", "--endpoint", &all]));
     eventually("the value", || (http(dev.http, "GET", "/v1/kv/k", b"").1 == "v").then_some(()));
 
     // This route has no idempotency key, so its request is never repeated.

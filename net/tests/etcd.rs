@@ -1,12 +1,10 @@
 //! etcd's API beside the native one: keys, watches, locks, elections and the JSON gateway.
 
-use crate::common::{Dev, PATIENCE, http, kill};
+use crate::common::{Dev, PATIENCE, http};
 use crate::etcd_client::*;
 use crate::history::{enable, parsed};
-use crate::history_keys::start;
 use crate::http2::small;
 use crate::watch_faults::write;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -23,7 +21,7 @@ pub(crate) fn lines(port: u16, request: &str, body: &str) -> impl Iterator<Item 
 
 #[tokio::test]
 async fn both_apis_read_and_watch_one_key() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let mut watch = client.watch(pb("shared").with_int(create::PREV_KV, 1)).await;
     let first = client.put("shared", "one").await;
@@ -71,7 +69,7 @@ async fn without_history_every_call_names_the_command_that_enables_it() {
 
 #[tokio::test]
 async fn other_methods_name_their_replacement() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     for (method, path, command) in [
         ("Cluster/MemberAdd", "cluster/member/add", "`holdfast cluster join`"),
@@ -87,7 +85,7 @@ async fn other_methods_name_their_replacement() {
 
 #[tokio::test]
 async fn a_revision_is_split_only_for_a_watcher_that_asks_for_fragments() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     for key in ["a", "b", "c"] {
         client.put(key, vec![7; 700_000]).await;
@@ -103,7 +101,7 @@ async fn a_revision_is_split_only_for_a_watcher_that_asks_for_fragments() {
 
 #[tokio::test]
 async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let lock = |lease| {
         let (client, request) = (client.clone(), pb("l").with_int(lock::LEASE, lease));
@@ -123,7 +121,7 @@ async fn a_lock_passes_to_the_next_waiter_that_has_not_given_up() {
 
 #[tokio::test]
 async fn a_waiter_that_retries_and_then_gives_up_leaves_no_key() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     client.ok("Lock/Lock", pb("l")).await;
     let (lease, mut attempts) = (client.lease().await, Vec::new());
@@ -143,7 +141,7 @@ async fn a_waiter_that_retries_and_then_gives_up_leaves_no_key() {
 
 #[tokio::test]
 async fn an_observer_follows_an_election() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     assert_eq!(client.error("Election/Leader", pb("e")).await, "2 election: no leader");
     let mut observer = client.open("Election/Observe", pb("e").framed()).await;
@@ -164,8 +162,7 @@ async fn an_observer_follows_an_election() {
 
 #[tokio::test]
 async fn without_a_quorum_only_serializable_reads_succeed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let client = Grpc::connect(dev.http).await;
     let members = client.ok("Cluster/MemberList", number(1)).await.all(members::MEMBERS);
     let urls: Vec<_> = members.iter().map(|member| member.text(member::CLIENT_URLS)).collect();
@@ -183,9 +180,7 @@ async fn without_a_quorum_only_serializable_reads_succeed() {
             Err(why) => assert_eq!(why, "14 etcdserver: no leader"),
         }
     };
-    for member in &dev.status()["members"].as_array().expect("members")[1..] {
-        kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    }
+    dev.kill_all_but(0);
     assert_eq!(watch.end().await, "14 etcdserver: no leader");
     assert_eq!(strict.error("KV/Put", pb("a")).await, "14 etcdserver: no leader");
     let hasty = client.with("grpc-timeout", "100m");
@@ -199,7 +194,7 @@ async fn without_a_quorum_only_serializable_reads_succeed() {
 
 #[test]
 fn the_gateway_follows_the_json_mapping_of_protobuf() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let post = |path: &str, body: Value| http(dev.http, "POST", path, body.to_string().as_bytes());
     assert_eq!(parsed(http(dev.http, "GET", "/version", b"{}"))["etcdserver"], "3.5.24");
     let stream = |request, body| {

@@ -1,11 +1,11 @@
 //! Users, grants, reserved keys and client certificates in etcd's API.
 
-use crate::common::{Dev, eventually, holdfast, http_with, metric, stderr};
+use crate::common::{
+    Dev, PASSWORD, done, eventually, fed, holdfast, http_with, metric, stderr, wait_for_owner,
+};
 use crate::etcd_client::*;
 use crate::history::{base64, parsed};
-use crate::history_keys::start;
 use crate::tls::{Authority, alone, at, write};
-use crate::users::{done, fed};
 use futures_util::future::join_all;
 use holdfast_client::tls::{Files, Tls};
 use holdfast_client::{Client, Options};
@@ -15,14 +15,13 @@ use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-const PASSWORD: &str = "correct horse battery";
 pub(crate) const DENIED: &str = "7 etcdserver: permission denied";
 const NO_USER: &str = "3 etcdserver: user name is empty";
 const INVALID_TOKEN: &str = "16 etcdserver: invalid auth token";
 
 /// Runs a command as the owner of a data directory.
 pub(crate) fn administer(data: &Path, command: &str) {
-    eventually("the node accepts its owner", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(data);
     let args: Vec<_> =
         command.split(' ').chain(["--data-dir", data.to_str().expect("UTF-8")]).collect();
     done(&fed(data, &args, PASSWORD));
@@ -36,7 +35,7 @@ fn add_users(data: &Path) {
 }
 
 pub(crate) async fn with_users() -> (TempDir, Dev, Grpc) {
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     add_users(&dir.path().join("n1"));
     let client = Grpc::connect(dev.http).await;
     (dir, dev, client)
@@ -203,7 +202,7 @@ async fn a_lock_that_fails_while_it_waits_does_not_claim_to_have_had_no_effect()
 
 #[tokio::test]
 async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let error = client.error("Auth/Authenticate", pb("bob").with(auth::PASSWORD, PASSWORD)).await;
     assert_eq!(error, "9 etcdserver: authentication is not enabled");
@@ -215,7 +214,7 @@ async fn an_open_cluster_needs_no_login_but_rejects_pages_of_other_sites() {
 /// A page whose name resolves to this machine can set any header, and a cluster without users verifies no credentials.
 #[test]
 fn invented_credentials_do_not_let_a_page_write_after_dns_rebinding() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     for (method, path) in [("POST", "/v3/kv/put"), ("PUT", "/v1/kv/a")] {
         for credentials in ["token: x", "authorization: Bearer x", "authorization: Basic eDp4"] {
             let send =

@@ -1,10 +1,9 @@
 //! The limits of etcd's API, and malformed requests.
 
-use crate::common::{http, kill};
+use crate::common::{Dev, http, kill};
 use crate::etcd::lines;
 use crate::etcd_client::*;
 use crate::history::enable;
-use crate::history_keys::start;
 use crate::http2::small;
 use futures_util::future::join_all;
 use holdfast_fsm::mvcc::{DEPTH_MAX, KEY_MAX, REQUEST_BYTES_MAX};
@@ -12,7 +11,7 @@ use rustix::process::Signal;
 
 #[tokio::test]
 async fn requests_are_served_up_to_their_limits() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let value = vec![7; REQUEST_BYTES_MAX - 1];
     join_all(["a", "b", "c", "d"].map(|key| client.put(key, &value))).await;
@@ -38,7 +37,7 @@ async fn requests_are_served_up_to_their_limits() {
 
 #[tokio::test]
 async fn malformed_requests_change_nothing_and_keep_the_connection() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let put = pb("a").framed();
     for body in [Vec::new(), put.repeat(2)] {
@@ -71,7 +70,7 @@ async fn malformed_requests_change_nothing_and_keep_the_connection() {
 #[tokio::test]
 async fn one_connection_carries_a_thousand_watches_and_a_burst_of_renewals() {
     const RENEWALS: usize = 10_000;
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let watches = join_all((0..1000).map(|_| client.watch(pb("a")))).await;
     let before = client.put("a", "").await;
@@ -101,7 +100,7 @@ async fn one_connection_carries_a_thousand_watches_and_a_burst_of_renewals() {
 
 #[tokio::test]
 async fn a_large_event_reaches_more_watchers_than_the_response_budget_holds() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     let watches = join_all((0..100).map(|_| client.watch(pb("a")))).await;
     let read = watches.into_iter().map(async |mut watch| watch.next().await.revision());

@@ -1,9 +1,8 @@
 //! What etcd's operators rely on: health checks, defragmentation and metrics.
 
-use crate::common::{Cluster, eventually, http, metric};
+use crate::common::{Cluster, Dev, eventually, http, metric};
 use crate::etcd_client::*;
 use crate::history::enable;
-use crate::history_keys::start;
 use crate::monitoring::{labelled, samples};
 use crate::watch_faults::write;
 
@@ -50,7 +49,7 @@ async fn health_checks_tell_a_lost_quorum_from_a_dead_node() {
 #[tokio::test]
 async fn defragment_replaces_the_store_file_of_an_idle_node_and_changes_no_key() {
     use std::os::unix::fs::MetadataExt;
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     let client = Grpc::connect(dev.http).await;
     // The copy takes more than one step.
     let mut revision = 0;

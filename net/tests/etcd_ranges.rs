@@ -1,11 +1,10 @@
 //! Ranges and transactions over more data than one response or entry may hold.
 
-use crate::common::{Dev, PATIENCE, http, single};
+use crate::common::{Dev, http, patient_options, single};
 use crate::etcd_client::*;
 use crate::history::{base64, enable, parsed};
-use crate::history_keys::start;
 use futures_util::future::join_all;
-use holdfast_client::{Client, Operation, Options, Transaction};
+use holdfast_client::{Client, Operation, Transaction};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -17,7 +16,7 @@ fn key(n: u8) -> String {
 
 /// A node with this many values of 1 MiB.
 async fn filled(count: u8) -> (TempDir, Dev, Grpc) {
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     let client = fill(dev.http, count).await;
     (dir, dev, client)
 }
@@ -110,8 +109,7 @@ async fn a_native_transaction_replaces_at_most_32_mib() {
     };
     let (status, body) = send("then", 32);
     assert!(status == 413 && body.contains("at most 33554432 bytes"), "{status} {body}");
-    let options = Options { timeout: PATIENCE, ..Options::default() };
-    let client = Client::with([dev.url(0)], options).expect("an endpoint");
+    let client = Client::with([dev.url(0)], patient_options()).expect("an endpoint");
     let otherwise = (0..32).map(|n| Operation::Delete { key: key(n).into() }).collect();
     let error = client.transact(&Transaction { otherwise, ..Transaction::default() }).await;
     assert!(error.is_err_and(|why| why.to_string().contains("at most 33554432 bytes")));

@@ -1,12 +1,13 @@
 //! Peer records detect rolled-back and cloned directories. The nodes and transports run in one
 //! process, with real disks and sockets.
 
-use crate::common::PATIENCE;
+use crate::common::{PATIENCE, copy_dir};
 use crate::groups::example::{Tally, add, open, open_all, start, stop};
 use crate::groups::run;
-use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
+use crate::members::hello;
+use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
+use holdfast_consensus::{LogId, MemberId, Membership, Term};
 use holdfast_net::config::{MemberEntry, Settings};
 use holdfast_net::group::Group;
 use holdfast_net::node::{self, Running};
@@ -31,22 +32,9 @@ async fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     tokio::time::timeout(PATIENCE / 2, found).await.expect(what)
 }
 
-/// Copies like `cp -a`, so the files get new inodes.
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("made");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        let (kind, to) = (entry.file_type().expect("a type"), to.join(entry.file_name()));
-        match kind.is_dir() {
-            true => copy(&entry.path(), &to),
-            false => drop(fs::copy(entry.path(), to).expect("copied")),
-        }
-    }
-}
-
 fn put_back(backup: &Path, dir: &Path) {
     fs::remove_dir_all(dir).expect("removed");
-    copy(backup, dir);
+    copy_dir(backup, dir);
 }
 
 /// Addresses and listeners for three nodes that start one by one.
@@ -100,7 +88,7 @@ fn a_stale_copy_is_recognised_although_every_directory_was_moved() {
         all_ready(&nodes).await;
         stop(nodes).await.expect("an orderly end");
     });
-    copy(&old.join("n3"), &new.join("n3"));
+    copy_dir(&old.join("n3"), &new.join("n3"));
     run(async {
         let nodes = start(&old).await.expect("three nodes");
         all_ready(&nodes).await;
@@ -122,7 +110,7 @@ fn a_stale_copy_is_recognised_although_every_directory_was_moved() {
         );
     });
     for name in ["n1", "n2"] {
-        copy(&old.join(name), &new.join(name));
+        copy_dir(&old.join(name), &new.join(name));
     }
     run(async {
         let nodes = start(&new).await.expect("three nodes");
@@ -150,7 +138,7 @@ async fn outdate(root: &Path, nodes: &[Running]) -> Vec<Group<Tally>> {
     let groups = open_all(nodes, 1).await.expect("group 1");
     add(&groups[2], 1).await.expect("it works");
     groups[2].stop().await;
-    copy(&root.join("n3/groups/1"), &root.join("backup"));
+    copy_dir(&root.join("n3/groups/1"), &root.join("backup"));
     let again = open(&nodes[2].node, 1).await.expect("it lacks nothing");
     add(&again, 1).await.expect("and takes part");
     // A replica that the quorum does not need may not have acknowledged anything yet.
@@ -254,24 +242,7 @@ fn a_late_peer_record_applies_to_a_member_in_a_higher_term() {
 
 /// The handshake of a clone from the same image, with the same start and URL.
 fn clone_of(name: &str, member: u64) -> Hello {
-    Hello {
-        protocol: PROTOCOL_VERSION,
-        name: name.into(),
-        member: MemberId(member),
-        cluster: ClusterId(7),
-        epoch: 1,
-        group: 0,
-        boot: 2,
-        term: Term(1),
-        durable: LogId::default(),
-        commit: Index(0),
-        forming: None,
-        membership: Membership::default(),
-        http: format!("http://{name}.example:7600"),
-        build: String::new(),
-        newest_type: 0,
-        volume: 0,
-    }
+    Hello { boot: 2, http: format!("http://{name}.example:7600"), ..hello(name, member) }
 }
 
 async fn is_kept_out(twin: &Peers) {

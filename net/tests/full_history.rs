@@ -1,13 +1,11 @@
 //! With history on, a node whose store cannot grow still serves reads, renewals and expiry.
 
-use crate::common::{PATIENCE, eventually, http, single, single_after};
+use crate::common::{PATIENCE, SMALL_DISK, eventually, http, single, single_after};
 use crate::etcd_client::*;
 use crate::history::{enable, parsed};
 use serde_json::{Value, json};
 use std::time::Instant;
 
-/// A limit on the size of files stands for a full disk, and needs no privileges.
-const LIMITED: &str = "trap '' XFSZ; ulimit -f 4096; ";
 const FLAGS: &[&str] = &["--segment-bytes", "1835008"];
 
 fn read(port: u16, key: &str) -> u16 {
@@ -33,7 +31,7 @@ async fn leased_key(client: &Grpc, key: &str, ttl: i64) -> i64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_and_ttls_are_renewed_and_end_on_a_full_disk_and_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single_after(LIMITED, dir.path(), FLAGS);
+    let (node, port) = single_after(SMALL_DISK, dir.path(), FLAGS);
     enable(port);
     let client = Grpc::connect(port).await;
     let keys = || (0..60).map(|n| format!("ttl{n}"));
@@ -55,7 +53,7 @@ async fn leases_and_ttls_are_renewed_and_end_on_a_full_disk_and_after_a_restart(
     assert_eq!(fill(), 507, "the disk is still full");
 
     drop(node);
-    let (node, port) = single_after(LIMITED, dir.path(), FLAGS);
+    let (node, port) = single_after(SMALL_DISK, dir.path(), FLAGS);
     let client = Grpc::connect(port).await;
     assert_eq!(["alive", "dead"].map(|key| read(port, key)), [200, 404], "{}", node.text());
     assert_eq!(renew(&client, alive).await, 600);
@@ -67,7 +65,7 @@ async fn leases_and_ttls_are_renewed_and_end_on_a_full_disk_and_after_a_restart(
 #[tokio::test]
 async fn a_write_that_is_larger_than_the_store_can_grow_blocks_no_read() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single_after(LIMITED, dir.path(), FLAGS);
+    let (node, port) = single_after(SMALL_DISK, dir.path(), FLAGS);
     enable(port);
     let client = Grpc::connect(port).await;
     let lease = leased_key(&client, "precious", 600).await;

@@ -1,8 +1,7 @@
 //! Membership changes and destructive commands in a cluster that has a streams group.
 
-use crate::common::{Cluster, binary, eventually, listens, single, stderr, stdout};
-use crate::streams::{founded, group, said};
-use crate::users::done;
+use crate::common::{Cluster, binary, done, eventually, listens, single, stderr, stdout};
+use crate::streams::{group, said};
 use std::fs;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -22,13 +21,12 @@ fn typed(port: u16, words: &str, answer: &str) -> Output {
 
 /// Runs a command against one node.
 fn at(trio: &Cluster, node: u16, words: &str) -> Output {
-    let endpoint = format!("http://127.0.0.1:{}", trio.port + node);
-    binary().args(words.split(' ')).args(["--endpoint", &endpoint]).output().expect("it runs")
+    trio.run_at(node, &words.split(' ').collect::<Vec<_>>())
 }
 
 /// Three nodes with one event. The streams group works on n1 and n2, and cannot be opened on n3.
 fn broken_on_n3(dir: &std::path::Path) -> Cluster {
-    let mut trio = founded(dir, &[]);
+    let mut trio = Cluster::of_three(dir, &[]);
     said(&trio, "create orders");
     said(&trio, "append orders a");
     let is_healthy = |trio: &Cluster, node| group(trio, node).filter(|it| it["healthy"] == true);
@@ -44,12 +42,11 @@ fn broken_on_n3(dir: &std::path::Path) -> Cluster {
 #[test]
 fn streams_survive_when_each_node_is_lost_right_after_the_last_replacement() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     said(&trio, "append orders a");
     for node in [2, 1, 0] {
-        trio.kill(node);
-        fs::remove_dir_all(trio.data(node)).expect("removed");
+        trio.wipe(node);
         trio.start(node, binary(), &[]);
         done(&at(&trio, (node + 1) % 3, &format!("cluster replace n{} --timeout 60", node + 1)));
     }
@@ -90,7 +87,7 @@ fn abandon_at_a_broken_member_does_not_discard_a_healthy_group() {
 #[test]
 fn removing_an_unknown_name_fails_and_repeating_a_removal_does_not() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = founded(dir.path(), &[]);
+    let trio = Cluster::of_three(dir.path(), &[]);
     for words in ["leave n33", "forget n33 --json", "replace n33 --with n1"] {
         let output = at(&trio, 0, &format!("cluster {words} --timeout 60"));
         assert_eq!(output.status.code(), Some(1), "{words}: {}", stdout(&output));
@@ -104,7 +101,7 @@ fn removing_an_unknown_name_fails_and_repeating_a_removal_does_not() {
 #[test]
 fn at_a_terminal_leave_asks_before_it_strands_partitions() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = founded(dir.path(), &[]);
+    let trio = Cluster::of_three(dir.path(), &[]);
     done(&at(&trio, 0, "topic create t --partitions 6 --timeout 60"));
     let owner = eventually("a node other than n1 owns a partition", || {
         let nodes =
@@ -124,7 +121,7 @@ fn at_a_terminal_leave_asks_before_it_strands_partitions() {
 #[test]
 fn fewer_than_three_voters_need_a_confirmation_at_a_terminal_and_warn_a_script() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = founded(dir.path(), &[]);
+    let trio = Cluster::of_three(dir.path(), &[]);
     for words in ["cluster leave n3", "cluster forget n3"] {
         let declined = typed(trio.port, words, "n\n");
         let text = stdout(&declined);

@@ -1,23 +1,18 @@
 //! `holdfast health` and `holdfast status` cover every member and every Raft group.
 
 use crate::common::{
-    Cluster, binary, eventually, free_ports, holdfast, http, metric, stderr, stdout, wait_not_ready,
+    Cluster, binary, done, eventually, free_ports, get_json, holdfast, http, metric, stderr,
+    stdout, wait_not_ready,
 };
 use crate::groups::example;
-use crate::monitoring::{cluster, labelled};
-use crate::users::done;
+use crate::monitoring::labelled;
 use holdfast_net::http::Server;
 use serde_json::Value;
-use std::process::Output;
-
-fn run(trio: &Cluster, args: &[&str]) -> Output {
-    holdfast(&trio.args(args).iter().map(String::as_str).collect::<Vec<_>>())
-}
 
 /// Waits until `health --json` has this exit status and reports these states of the groups.
 fn becomes(trio: &Cluster, status: i32, groups: &[&str]) -> Value {
     eventually(&format!("exit status {status} with {groups:?}"), || {
-        let output = run(trio, &["health", "--json"]);
+        let output = trio.run(&["health", "--json"]);
         let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
         assert_ne!(output.status.code(), Some(2), "{report}");
         let states =
@@ -30,13 +25,13 @@ fn becomes(trio: &Cluster, status: i32, groups: &[&str]) -> Value {
 #[test]
 fn the_exit_status_tells_healthy_degraded_and_unavailable_apart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
-    let waited = run(&trio, &["health", "--wait", "--timeout", "60"]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let waited = trio.run(&["health", "--wait", "--timeout", "60"]);
     assert!(waited.status.success() && stdout(&waited).starts_with("healthy\n"), "{waited:?}");
     trio.kill(2);
     let report = becomes(&trio, 1, &["degraded"]);
     assert_eq!(report["raft_groups"][0]["replicas"][2]["role"], "unreachable");
-    let waited = run(&trio, &["health", "--wait", "--timeout", "3"]);
+    let waited = trio.run(&["health", "--wait", "--timeout", "3"]);
     assert!(!waited.status.success(), "{waited:?}");
     trio.kill(1);
     assert_eq!(becomes(&trio, 3, &["unavailable"])["health"], "unavailable");
@@ -48,8 +43,8 @@ fn the_exit_status_tells_healthy_degraded_and_unavailable_apart() {
 #[test]
 fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
-    assert!(run(&trio, &["stream", "create", "s", "--timeout", "60"]).status.success());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    assert!(trio.run(&["stream", "create", "s", "--timeout", "60"]).status.success());
     let ready = |node| labelled(trio.port + node, "holdfast_group_ready", "1000") == Some(1);
     eventually("every node runs the group", || (0..3).all(ready).then_some(()));
     assert_eq!(becomes(&trio, 0, &["healthy", "healthy"])["raft_groups"][1]["name"], "streams");
@@ -67,7 +62,7 @@ fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
     becomes(&trio, 3, &["healthy", "unavailable"]);
     let text = eventually("n1 reports why the group does not run on n3", || {
         let why = |line: &str| line.starts_with("  n3: ") && line.contains("identity");
-        Some(stdout(&run(&trio, &["status"]))).filter(|text| text.lines().any(why))
+        Some(stdout(&trio.run(&["status"]))).filter(|text| text.lines().any(why))
     });
     assert!(
         text.contains("group 1000 (streams): unavailable") && text.contains("abandon"),
@@ -97,8 +92,7 @@ fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
                 0
             );
             let group = eventually("the status lists it", || {
-                let body = http(port, "GET", "/v1/status?scope=local", b"").1;
-                serde_json::from_str::<Value>(&body).expect("JSON")["groups"].get(0).cloned()
+                get_json(port, "/v1/status?scope=local")["groups"].get(0).cloned()
             });
             assert!(group["group"] == 7 && group["role"] == "stopped" && group["healthy"] == false);
         });
@@ -112,7 +106,7 @@ fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
 #[test]
 fn a_recovered_node_yields_to_the_old_majority_and_raises_alarms() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.must(&["topic", "create", "orders", "--partitions", "6"]);
     let port = trio.port;
     let copies = |node| metric(port + node, "holdfast_copies_live");

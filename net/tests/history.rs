@@ -1,16 +1,14 @@
 //! Revision history in the life of a cluster: enabling it, large entries, compaction, backups and the offline tools.
 
 use crate::common::{
-    Cluster, binary, command, eventually, holdfast, http, http_with, json, metric, single, stderr,
-    stdout,
+    Cluster, binary, command, done, eventually, fed, holdfast, http, http_with, json, metric,
+    single, stderr, stdout, text,
 };
 use crate::released::{self, Release, lone};
-use crate::users::{done, fed};
 use crate::watch_faults::write;
 use base64ct::{Base64, Encoding};
 use holdfast_fsm::mvcc::REQUEST_BYTES_MAX;
 use serde_json::{Value, json};
-use std::path::Path;
 use std::process::Output;
 
 /// Runs a command against one node.
@@ -48,10 +46,6 @@ pub(crate) fn put(port: u16, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> 
 /// Revision 0 is the current one.
 pub(crate) fn record(port: u16, key: impl AsRef<[u8]>, revision: u64) -> Value {
     call(port, "kv/range", &json!({ "key": base64(key), "revision": revision }))["kvs"][0].clone()
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
 }
 
 #[test]
@@ -178,11 +172,8 @@ fn history_starts_on_the_data_of_01fa7c2() {
 fn enabling_is_rejected_until_the_last_member_is_upgraded() {
     let Some(older) = Release::R01fa7c2.program() else { return };
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for (node, program) in (0..).zip([binary(), binary(), command(&older)]) {
-        trio.start(node, program, &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let mut trio =
+        Cluster::of_programs(dir.path(), [binary(), binary(), command(&older)], [&[]; 3]);
     eventually("n3 is named", || {
         let (status, body) = http(trio.port, "POST", "/v1/cluster/etcd", b"");
         assert_eq!(status, 503, "{body}");

@@ -1,12 +1,10 @@
 //! `holdfast kv import-etcd`.
 
 use crate::common::{
-    Cluster, Process, binary, eventually, free_ports, http, listens, stderr, stdout,
+    Cluster, Dev, Process, binary, done, eventually, fed, free_ports, http, listens, stderr, stdout,
 };
 use crate::history::{base64, enable, put, record};
-use crate::history_keys::start;
 use crate::prerequisite;
-use crate::users::{done, fed};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Output};
@@ -25,7 +23,7 @@ fn the_keys_of_a_real_etcd_are_copied() {
     if ["etcd", "etcdctl"].iter().any(|name| Command::new(name).arg("--help").output().is_err()) {
         return prerequisite::missing("etcd and etcdctl", "install etcd-server and etcd-client");
     }
-    let ((dir, dev), port) = (start(), free_ports(2));
+    let ((dir, dev), port) = (Dev::temporary(1, &[]), free_ports(2));
     let [url, peer] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
     let mut etcd = Command::new("etcd");
     etcd.current_dir(dir.path()).args(["--listen-peer-urls", &peer]);
@@ -64,7 +62,7 @@ fn the_keys_of_a_real_etcd_are_copied() {
 
 #[test]
 fn existing_leased_and_reserved_keys_are_skipped_and_counted() {
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     put(dev.http, "existing", "ours");
     let keys = [("_holdfast/x", 0), ("existing", 0), ("leased", i64::MAX), ("new", 0)];
     let input = dump(keys.map(
@@ -86,7 +84,7 @@ fn existing_leased_and_reserved_keys_are_skipped_and_counted() {
 
 #[test]
 fn incomplete_input_is_an_error_and_the_import_can_be_repeated() {
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     let run = |input: &str| import(dir.path(), &dev.url(0), &[], input);
     let page =
         |keys: std::ops::Range<u32>| dump(keys.map(|n| json!({ "key": base64(n.to_string()) })));
@@ -135,7 +133,7 @@ fn the_import_waits_for_a_quorum() {
 #[test]
 fn revisions_continue_above_those_of_the_dump() {
     const LAST: u64 = 5_000_000_000;
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     put(dev.http, "ours", "v");
     let (ours, key) = (record(dev.http, "ours", 0), base64("theirs"));
     let input = json!({ "header": { "revision": LAST }, "kvs": [{ "key": key, "value": key }] });

@@ -1,30 +1,18 @@
 //! Keys that only etcd's API can write, as the other interfaces see them.
 
-use crate::common::{Dev, PATIENCE, eventually, http, http_with, stderr};
+use crate::common::{Dev, done, fed, http, http_with, patient_options, stderr, wait_for_owner};
 use crate::history::{base64, cli, parsed, put, record};
-use crate::users::{done, fed};
 use bytes::Bytes;
 use holdfast_client::protocol::{
     self, Greeting, Identity, Outgoing, Request, RequestBody, ResponseBody,
 };
 use holdfast_client::watch::Change;
-use holdfast_client::{Client, Error, Level, Options};
+use holdfast_client::{Client, Error, Level};
 use holdfast_fsm::mvcc::{KEY_MAX, MvccCommand, Op, Put, REQUEST_BYTES_MAX, Txn};
 use holdfast_node::hex::hex;
 use holdfast_service::preconditions::tag;
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
-
-pub(crate) fn start() -> (TempDir, Dev) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
-    (dir, dev)
-}
-
-fn options() -> Options {
-    Options { timeout: PATIENCE, ..Options::default() }
-}
 
 /// Writes binary keys and values of the largest size, more than one page of any protocol holds.
 fn put_largest(port: u16) -> Vec<(Bytes, Bytes)> {
@@ -39,8 +27,8 @@ fn put_largest(port: u16) -> Vec<(Bytes, Bytes)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_reads_pages_watches_and_deletes_the_largest_keys() {
-    let (_dir, dev) = start();
-    let client = Client::with([dev.url(0)], options()).expect("an endpoint");
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let client = Client::with([dev.url(0)], patient_options()).expect("an endpoint");
     let mut watch = client.watch("p/", None).await.expect("accepted");
     let written = put_largest(dev.http);
     for (key, value) in written.clone() {
@@ -65,7 +53,7 @@ async fn the_client_reads_pages_watches_and_deletes_the_largest_keys() {
 
 #[test]
 fn the_command_line_reads_pages_and_deletes_the_largest_keys() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let (written, run) = (put_largest(dev.http), |args: &[&str]| cli(dev.http, args));
     let rows = done(&run(&["kv", "get", "--prefix", "p/", "--json"]));
     assert_eq!(rows.lines().count(), written.len());
@@ -85,7 +73,7 @@ fn the_command_line_reads_pages_and_deletes_the_largest_keys() {
 
 #[test]
 fn if_match_replaces_a_large_value_once() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let value = vec![1; REQUEST_BYTES_MAX - 1];
     put(dev.http, "k", &value);
     let replace = |expected: &[u8]| {
@@ -99,7 +87,7 @@ fn if_match_replaces_a_large_value_once() {
 
 #[test]
 fn a_retried_delete_of_a_long_key_keeps_a_newer_value() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let key = "k".repeat(300);
     for (route, retried) in [("/v1/kv/", 412), ("/v1/kv?prefix=", 200)] {
         let once = format!("idempotency-key: \"{retried}\"");
@@ -114,10 +102,10 @@ fn a_retried_delete_of_a_long_key_keeps_a_newer_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_long_key_needs_a_grant_and_dev_restarts_with_users() {
-    let (dir, dev) = start();
+    let (dir, dev) = Dev::temporary(1, &[]);
     let (key, data, port) = ("k".repeat(300), dir.path().join("n1"), dev.http);
     put(port, &key, "v");
-    eventually("local access", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(&data);
     let owner = |command: &str| {
         let args = command.split(' ').chain(["--data-dir", data.to_str().expect("UTF-8")]);
         done(&fed(dir.path(), &args.collect::<Vec<_>>(), ""))
@@ -133,7 +121,7 @@ async fn deleting_a_long_key_needs_a_grant_and_dev_restarts_with_users() {
         assert_eq!(http_with(port, "DELETE", &format!("{route}{key}"), &[&bearer], b"").0, 403);
     }
     assert_eq!(http_with(port, "POST", "/v1/cluster/etcd", &[&bearer], b"").0, 403);
-    let client = Client::with_token([dev.url(0)], options(), token).expect("an endpoint");
+    let client = Client::with_token([dev.url(0)], patient_options(), token).expect("an endpoint");
     let denied = client.delete(key.clone()).await;
     assert!(matches!(denied, Err(Error::Refused { code, .. }) if code == "forbidden"));
     assert!(client.get(key, Level::Local).await.expect("read").is_some());
@@ -142,7 +130,7 @@ async fn deleting_a_long_key_needs_a_grant_and_dev_restarts_with_users() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_binary_protocol_rejects_history_commands() {
-    let (_dir, dev) = start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", dev.http)).await.expect("open");
     let (name, build) = ("test".to_owned(), "0".to_owned());
     let hello = Greeting::Hello { speaks: protocol::NEWEST, name, build, more: Vec::new() };

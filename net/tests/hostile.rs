@@ -1,8 +1,6 @@
 //! User-supplied names and values are escaped in terminals, logs, metrics and response headers.
 
-use crate::common::{Dev, http, stderr, stdout};
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use crate::common::{Dev, get_raw, http, stderr, stdout};
 
 /// Each would clear a terminal, forge a line or a header, end a label, turn text around, or run in a page.
 const NAMES: [&str; 5] = [
@@ -40,20 +38,9 @@ fn is_text(what: &str, text: &str) {
     assert!(!text.contains(steers) && !text.contains("\nFORGED"), "{what}: {text:?}");
 }
 
-/// The response headers of a `GET`, in lower case.
-fn head(port: u16, path: &str) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("the node reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    answer.split_once("\r\n\r\n").expect("a head").0.to_lowercase()
-}
-
 #[test]
 fn hostile_names_stay_text() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "1", "--json"]);
     for name in NAMES {
         for command in COMMANDS {
@@ -70,7 +57,7 @@ fn hostile_names_stay_text() {
             (200, name.to_owned())
         );
         for route in ["/v1/kv/", "/v1/topics/", "/v1/kv?prefix=", "/"] {
-            let head = head(dev.http, &format!("{route}{escaped}"));
+            let head = get_raw(dev.http, &format!("{route}{escaped}")).0.to_lowercase();
             assert!(!head.contains("\nforged") && !head.contains("text/html"), "{route}: {head}");
         }
     }

@@ -94,8 +94,7 @@ async fn within_budget(port: u16) -> Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_get_the_same_responses_as_sequential_ones() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Client::new(dev.http).await;
     let puts: Vec<_> = (0..300)
         .map(|i| client.ask("PUT", &format!("/v1/kv/k{i}"), &[], format!("v{i}")))
@@ -131,8 +130,7 @@ async fn concurrent_requests_get_the_same_responses_as_sequential_ones() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_can_keep_sending_after_an_early_response() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = Client::new(dev.http).await;
     for (method, path, status) in
         [("PUT", "/v1/kv/a", 413), ("PUT", "/nowhere", 404), ("GET", "/livez", 200)]

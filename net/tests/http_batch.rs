@@ -1,16 +1,13 @@
 //! Each write in a batch gets the response that it would get alone.
 
-use crate::common::{Dev, http, http_with, kill};
+use crate::common::{Dev, call_json, http, http_with};
 use crate::stale_access::{ADMIN, bearer, done, owner, user};
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// Sends a batch, and returns the status and body.
 fn batch(port: u16, writes: &Value) -> (u16, Value) {
-    let body = json!({ "writes": writes }).to_string();
-    let (status, text) = http(port, "POST", "/v1/batch", body.as_bytes());
-    (status, serde_json::from_str(&text).expect("JSON"))
+    call_json(port, "POST", "/v1/batch", &json!({ "writes": writes }))
 }
 
 fn statuses(answer: &Value) -> Vec<u64> {
@@ -20,8 +17,7 @@ fn statuses(answer: &Value) -> Vec<u64> {
 
 #[test]
 fn batched_and_single_writes_get_the_same_responses() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     for (method, path, body) in [
         ("PUT", "/v1/kv/held", "blue"),
@@ -90,8 +86,7 @@ fn batched_and_single_writes_get_the_same_responses() {
 
 #[test]
 fn one_invalid_write_rejects_the_batch_and_is_named() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let good = json!({"put": {"key": "a", "value": "x"}});
     for (bad, status, word) in [
@@ -139,8 +134,7 @@ fn one_invalid_write_rejects_the_batch_and_is_named() {
 
 #[test]
 fn writes_to_one_key_keep_their_order_at_every_node() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     for node in 0..3 {
         let key = format!("k{node}");
         let put = |value: u32, expected: Option<u32>| {
@@ -166,14 +160,9 @@ fn writes_to_one_key_keep_their_order_at_every_node() {
 
 #[test]
 fn without_a_quorum_every_write_gets_a_timely_response() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let (_, _, leader) = dev.leader();
-    for (i, member) in dev.status()["members"].as_array().expect("members").iter().enumerate() {
-        if i != usize::from(leader) {
-            kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-        }
-    }
+    dev.kill_all_but(leader);
     let begun = Instant::now();
     let put = |key: &str| json!({"put": {"key": key, "value": "x"}});
     let body = json!({"writes": [put("a"), put("a"), put("b")]}).to_string();
@@ -192,8 +181,7 @@ fn without_a_quorum_every_write_gets_a_timely_response() {
 
 #[test]
 fn a_retry_does_not_let_a_rejected_write_overtake_a_later_one() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let alice = bearer(&user(port, &owner(&dir.path().join("n1")), "alice", ADMIN));
     done(port, &alice, "PUT", "/v1/roles/r", r#"{"grants":["write:topics:*","write:keys:*"]}"#);

@@ -54,8 +54,7 @@ fn value(port: u16) -> String {
 
 #[test]
 fn conditional_headers_are_honoured_or_rejected() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let put = |header: &str, body: &str| with(port, "PUT", "/v1/kv/lock", &[header], body);
     assert_eq!(put("If-Match: *", "x").status, 412, "there is nothing to replace");
@@ -99,8 +98,7 @@ fn conditional_headers_are_honoured_or_rejected() {
 
 #[test]
 fn a_request_with_an_unsupported_header_changes_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     assert_eq!(http(port, "PUT", "/v1/kv/lock", b"mine").0, 200);
     assert_eq!(http(port, "POST", "/v1/topics", br#"{"name":"t","partitions":1}"#).0, 201);
@@ -149,8 +147,7 @@ fn a_request_with_an_unsupported_header_changes_nothing() {
 
 #[test]
 fn responses_arrive_while_the_client_is_still_sending() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let (port, large) = (dev.http, "x".repeat(5 << 20));
     let chunked = |method: &str, path: &str| {
         let chunk = format!("{:x}\r\n{large}\r\n0\r\n\r\n", large.len());
@@ -190,8 +187,7 @@ fn responses_arrive_while_the_client_is_still_sending() {
 
 #[test]
 fn routes_list_allowed_methods_and_disable_caching() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"text").0, 200);
     for (path, allowed) in [
@@ -264,8 +260,7 @@ fn idle_connections_stay_open_until_evicted() {
 
 #[test]
 fn keys_may_be_written_with_slashes_and_are_listed_in_their_order() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     for (path, key) in [
         ("app/db/host", "app/db/host"),

@@ -1,31 +1,24 @@
 //! Node identity: duplicate names, wiped directories, and two `dev` processes on one directory.
 
 use crate::common;
-use crate::common::{Dev, Process, binary, eventually, http, kill, stderr};
+use crate::common::{
+    Dev, Process, binary, eventually, get_json, http, kill, restart, serve_among, stderr,
+    wait_not_ready,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-fn restart(line: &str) -> Process {
-    let mut words = line.split(' ');
-    let mut command = Command::new(words.next().expect("an executable"));
-    command.args(words);
-    Process::start(command)
-}
-
 /// Kills a node of `dev`, and returns its restart command.
 fn killed(dev: &Dev, name: &str) -> String {
     kill(member(dev, name)["pid"].as_u64().expect("a process id"), Signal::KILL);
-    dev.process.wait_for_line("the line that starts it again", |line| {
-        line.contains("holdfast serve --config ") && line.contains(name)
-    })
+    dev.restart_line(name)
 }
 
 /// A member's entry in the cluster status from the first node.
 fn member(dev: &Dev, name: &str) -> Value {
-    let (_, body) = http(dev.http, "GET", "/v1/status", b"");
-    let status: Value = serde_json::from_str(&body).expect("JSON");
+    let status = get_json(dev.http, "/v1/status");
     let members = status["members"].as_array().expect("members");
     members.iter().find(|m| m["name"] == name).cloned().expect("it is listed")
 }
@@ -44,17 +37,13 @@ fn said(dir: &Path, name: &str, what: &str) -> usize {
 
 #[test]
 fn an_empty_node_cannot_displace_a_member_of_the_same_name() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     let ports = common::free_ports(2);
     let mut members: Vec<String> =
         (0..3).map(|i| format!("n{}=127.0.0.1:{}", i + 1, dev.peer_port(i))).collect();
     members[1] = format!("n2=127.0.0.1:{}", ports + 1);
-    let mut command = binary();
-    command.args(["serve", "--name", "n2", "--initial-members", &members.join(",")]);
-    command.args(["--http-addr", &format!("127.0.0.1:{ports}")]);
-    command.arg("--data-dir").arg(dir.path().join("impostor"));
-    let impostor = Process::start(command);
+    let data = dir.path().join("impostor");
+    let impostor = Process::start(serve_among("n2", &members.join(","), ports, &data, &[]));
     let line = impostor
         .wait_for_line("it says who it is not", |line| line.contains("under another member id"));
     let real = member(&dev, "n2");
@@ -87,8 +76,7 @@ fn an_empty_node_cannot_displace_a_member_of_the_same_name() {
 
 #[test]
 fn a_wiped_member_is_detected_and_works_once_restored() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("all have it", || all_healthy(&dev));
     let before = member(&dev, "n2")["member"].as_str().expect("an id").to_owned();
@@ -96,11 +84,7 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
     let (data, aside) = (dir.path().join("n2"), dir.path().join("aside"));
     std::fs::rename(&data, &aside).expect("moved");
     let mut empty = restart(&line);
-    let ready = eventually("it says who it was", || {
-        let port = dev.http + 1;
-        let (status, body) = common::listens(port).then(|| http(port, "GET", "/readyz", b""))?;
-        (status == 503 && body.contains("under another member id")).then_some(body)
-    });
+    let ready = wait_not_ready(dev.http + 1, &["under another member id"]);
     for part in [before.as_str(), "put its directory back", "cluster replace"] {
         assert!(ready.contains(part), "{part}: {ready}");
     }
@@ -120,8 +104,7 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
         });
     }
     assert_eq!(http(dev.http, "PUT", "/v1/kv/color", b"red").0, 200, "they go on");
-    kill(empty.pid(), Signal::TERM);
-    assert_eq!(empty.ended(), Some(0), "{}", empty.text());
+    empty.stop();
     std::fs::remove_dir_all(&data).expect("removed");
     std::fs::rename(&aside, &data).expect("moved");
     let again = restart(&line);
@@ -134,8 +117,7 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
 /// Nothing is written between the copy and its start, so no peer record is ahead of it.
 #[test]
 fn a_clone_of_a_running_member_is_rejected() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     eventually("all are well", || all_healthy(&dev));
     let (pid, copy) = (member(&dev, "n3")["pid"].clone(), dir.path().join("copy"));
     eventually("a copy during which no file went", || {
@@ -145,10 +127,7 @@ fn a_clone_of_a_running_member_is_rejected() {
     let port = common::free_ports(2);
     let (n1, n2, n3) = (dev.peer_port(0), dev.peer_port(1), port + 1);
     let members = format!("n1=127.0.0.1:{n1},n2=127.0.0.1:{n2},n3=127.0.0.1:{n3}");
-    let mut command = binary();
-    command.args(["serve", "--name", "n3", "--initial-members", &members]);
-    command.args(["--http-addr", &format!("127.0.0.1:{port}"), "--data-dir"]).arg(&copy);
-    let mut twin = Process::start(command);
+    let mut twin = Process::start(serve_among("n3", &members, port, &copy, &[]));
     twin.wait_for_line("it is told why", |line| line.contains("n3 runs already"));
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("the members go on", || all_healthy(&dev));
@@ -171,8 +150,7 @@ fn configurations(dir: &Path) -> Vec<String> {
 
 #[test]
 fn dev_rejects_a_directory_in_use_and_reports_changed_settings() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
     let before = configurations(dir.path());
     let ports = common::free_ports(6);

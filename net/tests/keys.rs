@@ -1,6 +1,8 @@
 //! Transactions, TTLs and locks on real nodes.
 
-use crate::common::{Dev, Process, binary, eventually, http, http_with, kill, stderr, stdout};
+use crate::common::{
+    Dev, Process, binary, eventually, http_json, http_with, kill, parse_json, stderr, stdout,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -9,10 +11,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::spawn;
-
-fn read(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_else(|e| panic!("{e}: {text}"))
-}
 
 /// Runs `holdfast` against all nodes until the result is dropped.
 fn start(dev: &Dev, words: &[&str], behind: &[&str]) -> Process {
@@ -25,7 +23,7 @@ fn start(dev: &Dev, words: &[&str], behind: &[&str]) -> Process {
 fn events(watch: &Process) -> Vec<(u64, Value)> {
     let lines = watch.lines().into_iter().filter(|line| line.starts_with("{\"changes\""));
     lines
-        .map(|line| read(&line))
+        .map(|line| parse_json(&line))
         .map(|event| (event["index"].as_u64().expect("an index"), event["changes"].clone()))
         .collect()
 }
@@ -39,8 +37,7 @@ fn transact(dev: &Dev, dir: &Path, transaction: &Value) -> Value {
 
 #[test]
 fn transactions_and_expiries_survive_failover_and_are_watched_in_order() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     let watch = start(&dev, &["kv", "watch", "app/", "--json", "--from", "1"], &[]);
     let both = |n: u64| {
         let before = n.checked_sub(1).map(|n| json!({ "key": "app/a", "value": n.to_string() }));
@@ -97,8 +94,7 @@ fn transactions_and_expiries_survive_failover_and_are_watched_in_order() {
 
 #[test]
 fn a_killed_holders_lock_passes_on_with_a_higher_fencing_token() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let fence = |holder: &Process| {
         let line = holder.wait_for_line("it holds the lock", |line| line.starts_with("fence "));
         line["fence ".len()..].parse::<u64>().expect("a number")
@@ -175,8 +171,7 @@ fn forgetful(port: u16) -> String {
 
 #[test]
 fn a_lock_has_its_full_ttl_after_a_lost_acquire_response() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let mut command = binary();
     command.args(["lock", "job", "--ttl", "9s", "--timeout", "2"]);
     command.args(["--endpoint", &forgetful(dev.http), "--", "sh", "-c", "echo begun; sleep 60"]);
@@ -191,12 +186,8 @@ fn a_lock_has_its_full_ttl_after_a_lost_acquire_response() {
 
 #[test]
 fn a_transaction_reports_its_results_or_its_error() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
-    let txn = |body: &str| {
-        let (status, text) = http(dev.http, "POST", "/v1/txn", body.as_bytes());
-        (status, read(&text))
-    };
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let txn = |body: &str| http_json(dev.http, "POST", "/v1/txn", &[], body);
     let (status, done) = txn(
         r#"{"then": [{"put": {"key": "a", "value": "1"}}, {"get": {"key": "a"}}, {"delete": {"key": "b"}},
             {"renew": {"key": "b", "ttl_ms": 5}}, {"get": {"key": "b"}}]}"#,
@@ -247,8 +238,7 @@ fn a_transaction_reports_its_results_or_its_error() {
 
 #[test]
 fn a_value_with_a_time_to_live_is_stored_under_the_same_conditions() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let ask = |method: &str, path: &str, head: &[&str], body: &str| {
         let path = format!("/v1/kv/k{path}");
         let (status, text) = http_with(dev.http, method, &path, head, body.as_bytes());
@@ -256,7 +246,7 @@ fn a_value_with_a_time_to_live_is_stored_under_the_same_conditions() {
     };
     let put = |query: &str, head: &[&str], body: &str| {
         let (status, text) = ask("PUT", &format!("?ttl_ms=600000{query}"), head, body);
-        (status, read(&text))
+        (status, parse_json(&text))
     };
     let once = "Idempotency-Key: one";
     let first = put("&absent=true", &[once], "a");

@@ -2,7 +2,7 @@
 //! older build.
 
 use crate::common::{
-    Cluster, Process, binary, eventually, holdfast, http, http_with, metric, stderr, stdout,
+    Cluster, Process, binary, eventually, get_json, http_with, metric, stderr, stdout,
 };
 use serde_json::Value;
 
@@ -17,12 +17,7 @@ fn write(trio: &Cluster, node: u16) -> (u16, String) {
 #[test]
 fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        let older: &[&str] = if node == 2 { &OLDER } else { &[] };
-        trio.start(node, binary(), &[&["--cluster-state", "new"][..], older].concat());
-    }
-    trio.all_ready();
+    let mut trio = Cluster::with_flags_on_n3(dir.path(), &OLDER);
     for node in 0..3 {
         eventually("n3 is named", || {
             let (status, body) = write(&trio, node);
@@ -34,13 +29,12 @@ fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
         line.contains("entries of type 1013 are not used yet, because of n3 (build ")
     });
     for path in ["/v1/status", "/v1/members"] {
-        let said: Value = serde_json::from_str(&http(trio.port, "GET", path, b"").1).expect("JSON");
+        let said = get_json(trio.port, path);
         assert_eq!(said["entry_types"]["held_back_by"], serde_json::json!(["n3"]), "{said}");
         assert_eq!(said["members"][2]["newest_type"], 1012, "{said}");
     }
     for command in [&["status"][..], &["cluster", "status"]] {
-        let args = trio.args(command);
-        let text = stdout(&holdfast(&args.iter().map(String::as_str).collect::<Vec<_>>()));
+        let text = stdout(&trio.run(command));
         assert!(text.contains("new features wait for n3"), "{text}");
     }
     trio.stop(2);
@@ -67,8 +61,7 @@ fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
     trio.start(2, binary(), &[]);
     trio.ready(2);
     trio.start_seeded(3, &OLDER);
-    let join = trio.args(&["cluster", "join", "n4", "--timeout", "20"]);
-    let join = holdfast(&join.iter().map(String::as_str).collect::<Vec<_>>());
+    let join = trio.run(&["cluster", "join", "n4", "--timeout", "20"]);
     assert_eq!(join.status.code(), Some(1), "{}", stderr(&join));
     assert!(stderr(&join).contains("does not know entries of type 1013"), "{}", stderr(&join));
     trio.stop_all();
@@ -76,12 +69,7 @@ fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
 
 /// Bootstraps a cluster, kills n3, and restarts the other two.
 fn restarted_without_n3(dir: &std::path::Path, flags_of_n3: &[&str]) -> Cluster {
-    let mut trio = Cluster::over(dir);
-    for node in 0..3 {
-        let flags = if node == 2 { flags_of_n3 } else { &[] };
-        trio.start(node, binary(), &[&["--cluster-state", "new"][..], flags].concat());
-    }
-    trio.all_ready();
+    let mut trio = Cluster::with_flags_on_n3(dir, flags_of_n3);
     trio.kill(2);
     (0..2).for_each(|node| trio.stop(node));
     for node in 0..2 {

@@ -1,6 +1,6 @@
 //! A node stays within its documented memory when all limits are reached together.
 
-use crate::common::{http, single};
+use crate::common::{http, memory_mib, single};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -11,14 +11,6 @@ const WATCHERS: usize = CONNECTIONS - 2 * (CONNECTIONS / 8);
 const REQUEST_MAX: usize = 1 << 20;
 /// Memory that clients may cost a node, in MiB.
 const CLIENTS_MAX: u64 = 256;
-
-/// The most memory that a process ever had, in MiB.
-fn peak(pid: u64) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process");
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak.and_then(|peak| peak.trim().strip_suffix(" kB")).expect("in kB");
-    peak.parse::<u64>().expect("a number") >> 10
-}
 
 fn send(port: u16, request: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
@@ -52,7 +44,7 @@ fn unfinished() -> Vec<u8> {
 fn peak_load_stays_within_documented_memory_and_excess_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let (node, port) = single(dir.path(), &[&format!("--http-connections={CONNECTIONS}")]);
-    let idle = peak(node.pid());
+    let idle = memory_mib(node.pid(), "VmHWM");
 
     let watch = || send(port, b"GET /v1/watch HTTP/1.1\r\nhost: x\r\n\r\n");
     let mut watchers: Vec<_> = (0..WATCHERS).map(|_| watch()).collect();
@@ -75,7 +67,7 @@ fn peak_load_stays_within_documented_memory_and_excess_is_rejected() {
         // Every watcher receives each write.
         assert_eq!(http(port, "PUT", &format!("/v1/kv/{n}"), &value).0, 200);
     }
-    let busy = peak(node.pid());
+    let busy = memory_mib(node.pid(), "VmHWM");
     println!(
         "idle {idle} MiB; {WATCHERS} watchers and {} unfinished requests of 1 MiB: {busy} MiB; \
          refused after {watcher:?} (watcher), {larger:?} (size)",

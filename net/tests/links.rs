@@ -1,18 +1,13 @@
 //! Topic links through the command line and HTTP, on real processes.
 
-use crate::common::{Dev, eventually, http, stderr, stdout};
+use crate::common::{Dev, call_json, eventually, stderr, stdout};
 use serde_json::{Value, json};
-
-fn call(dev: &Dev, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let (status, text) = http(dev.http, method, path, body.as_bytes());
-    (status, serde_json::from_str(&text).expect("JSON"))
-}
 
 fn with_topics(dir: &std::path::Path) -> Dev {
     let dev = Dev::start(dir, 1, &[]);
     for name in ["orders", "retries", "audit", "later"] {
-        let created = call(&dev, "POST", "/v1/topics", &json!({ "name": name, "partitions": 2 }));
+        let created =
+            call_json(dev.http, "POST", "/v1/topics", &json!({ "name": name, "partitions": 2 }));
         assert_eq!(created.0, 201, "{created:?}");
     }
     dev
@@ -29,14 +24,14 @@ fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
     let late = dev.run(&["link", "detach", "retries", "--attachment", &first]);
     assert_eq!(late.status.code(), Some(1));
     assert!(stderr(&late).contains("nothing was detached"), "{}", stderr(&late));
-    let (_, link) = call(&dev, "GET", "/v1/links/retries", &Value::Null);
+    let (_, link) = call_json(dev.http, "GET", "/v1/links/retries", &Value::Null);
     let told = ["attachment", "parent", "delay_ms", "tails"].map(|field| link[field].clone());
     assert_eq!(json!(told), json!([second["attachment"], "orders", 30_000, [7, 0]]));
 
     attach(&["audit", "--parent", "retries"]);
     attach(&["later", "--parent", "orders"]);
     let page = |query: &str| {
-        let (_, page) = call(&dev, "GET", &format!("/v1/links?{query}"), &Value::Null);
+        let (_, page) = call_json(dev.http, "GET", &format!("/v1/links?{query}"), &Value::Null);
         let links = page["links"].as_array().expect("a list").iter();
         json!([links.map(|link| &link["child"]).collect::<Vec<_>>(), page["next"]])
     };
@@ -50,7 +45,8 @@ fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
     assert_eq!(page("limit=5"), json!([["audit"], null]));
     let asked =
         json!({ "kind": "attachment", "name": "retries", "incarnation": second["attachment"] });
-    let confirm = || Some(call(&dev, "POST", "/v1/confirm", &asked)).filter(|it| it.0 != 503);
+    let confirm =
+        || Some(call_json(dev.http, "POST", "/v1/confirm", &asked)).filter(|it| it.0 != 503);
     assert_eq!(eventually("a verdict", confirm).1["verdict"], "gone");
     dev.stop();
 }
@@ -59,7 +55,7 @@ fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
 fn invalid_links_are_rejected_and_retries_create_one_link() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = with_topics(dir.path());
-    let attach = || call(&dev, "PUT", "/v1/links/retries", &json!({ "parent": "orders" }));
+    let attach = || call_json(dev.http, "PUT", "/v1/links/retries", &json!({ "parent": "orders" }));
     let (status, made) = attach();
     assert_eq!((status, attach()), (201, (200, made)));
     for (child, body, status, code) in [
@@ -75,11 +71,11 @@ fn invalid_links_are_rejected_and_retries_create_one_link() {
         ("audit", json!({ "parent": "orders", "parent_incarnation": 1 }), 412, "wrong_incarnation"),
         ("audit", json!({ "parent": "orders", "child_incarnation": 1 }), 412, "wrong_incarnation"),
     ] {
-        let (got, said) = call(&dev, "PUT", &format!("/v1/links/{child}"), &body);
+        let (got, said) = call_json(dev.http, "PUT", &format!("/v1/links/{child}"), &body);
         assert_eq!((got, &said["code"]), (status, &json!(code)), "{child} {body}: {said}");
     }
     for method in ["GET", "DELETE"] {
-        let (status, said) = call(&dev, method, "/v1/links/audit", &Value::Null);
+        let (status, said) = call_json(dev.http, method, "/v1/links/audit", &Value::Null);
         assert_eq!((status, &said["code"]), (404, &json!("link_not_found")), "{method}");
     }
     dev.stop();

@@ -9,8 +9,7 @@ use std::process::Stdio;
 
 #[test]
 fn a_lock_is_renewed_while_other_endpoints_hang() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let ((_listener, silent), proxy) = (hung(), Proxy::start(dev.http, Writes::Forward));
     let mut command = binary();
     command.args(["lock", "job", "--ttl", "8s"]);

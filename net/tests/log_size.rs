@@ -1,22 +1,19 @@
 //! The size of a real node's log.
 
-use crate::common::{Dev, eventually, http, metric, stderr};
+use crate::common::{Dev, eventually, metric, until_ok};
 use std::fs;
 
 const MIB: u64 = 1 << 20;
 
 #[test]
 fn rewriting_a_large_value_keeps_the_log_within_its_documented_size() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &["--segment-bytes", "2097152"]);
+    let (dir, dev) = Dev::temporary(1, &["--segment-bytes", "2097152"]);
     // The history is part of the state, which must stay below the log's minimum.
-    let rules = dev.run(&["cluster", "rules", "--keep-history-bytes", "4MiB"]);
-    assert!(rules.status.success(), "{}", stderr(&rules));
+    dev.must(&["cluster", "rules", "--keep-history-bytes", "4MiB"]);
     let (port, value) = (dev.http, vec![b'v'; 64 << 10]);
     let rewrite = || {
         for _ in 0..200 {
-            let put = || http(port, "PUT", "/v1/kv/document", &value).0;
-            eventually("the write succeeds", || (put() == 200).then_some(()));
+            until_ok("the write succeeds", port, "PUT", "/v1/kv/document", &value);
         }
     };
     std::thread::scope(|scope| {

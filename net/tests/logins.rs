@@ -1,19 +1,18 @@
 //! `login`, `whoami` and `logout`, and input files as editors save them.
 
-use crate::common::{Dev, Process, binary, eventually, http_with, stderr, stdout};
+use crate::common::{
+    Dev, PASSWORD, Process, binary, done, fed, http_with, stderr, stdout, wait_for_owner,
+};
 use crate::endpoints::{Proxy, Writes};
-use crate::users::{done, fed};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Output;
-
-const PASSWORD: &str = "correct horse battery";
 
 /// A cluster of one node with the administrator `alice`.
 pub(crate) fn secured(dir: &Path) -> Dev {
     let dev = Dev::start(&dir.join("dev"), 1, &[]);
     let data = dir.join("dev/n1");
-    eventually("the owner's secret", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(&data);
     let add = ["user", "add", "alice", "--admin", "--data-dir", data.to_str().expect("UTF-8")];
     done(&fed(dir, &add, PASSWORD));
     dev

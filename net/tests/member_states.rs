@@ -1,19 +1,17 @@
 //! Whatever state one member is in, every kind of client that knows the other members succeeds.
 
 use crate::common::{
-    Cluster, address, binary, command, eventually, holdfast, http, kill, stdout, wait_not_ready,
+    Cluster, address, binary_after, done, eventually, holdfast, http, kill, stdout, wait_not_ready,
 };
 use crate::etcd::lines;
 use crate::etcd_client::*;
 use crate::history::enable;
 use crate::prerequisite;
-use crate::users::done;
 use holdfast_client::{Client, Level};
 use holdfast_log::{RealDisk, home::fence};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::process::Command;
 
 /// A busy machine must not cause an election, which can leave a write in doubt.
@@ -66,7 +64,7 @@ const STATES: [State; 10] = [
         wait_not_ready(trio.port + 2, &["fenced"]);
     }),
     ("empty", true, |trio| {
-        wipe(trio);
+        trio.wipe(2);
         restart(trio, &[]);
         wait_not_ready(trio.port + 2, &["under another member id"]);
     }),
@@ -82,7 +80,7 @@ const STATES: [State; 10] = [
         trio.node(2).wait_for_line("its removal", |line| line.contains("was removed from"));
     }),
     ("displaced", true, |trio| {
-        wipe(trio);
+        trio.wipe(2);
         delay_syncs(trio, 0);
         let [image, data] =
             [trio.dir.join("image"), trio.data(2)].map(|it| it.display().to_string());
@@ -95,15 +93,9 @@ const STATES: [State; 10] = [
 
 fn restart(trio: &mut Cluster, flags: &[&str]) {
     trio.nodes[2] = None;
-    let mut sh = command(Path::new("sh"));
-    sh.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(binary().get_program());
+    let mut sh = binary_after("trap '' XFSZ; ");
     sh.env("LD_PRELOAD", trio.dir.join("shim.so")).env("CHAOS_SHIM", trio.dir.join("delay"));
     trio.start(2, sh, &[&CALM, flags].concat());
-}
-
-fn wipe(trio: &mut Cluster) {
-    trio.kill(2);
-    fs::remove_dir_all(trio.data(2)).expect("removed");
 }
 
 fn delay_syncs(trio: &Cluster, ms: i64) {

@@ -2,7 +2,7 @@
 //! cluster and supplies addresses. An unreachable member is reported with its address.
 
 use crate::common::{
-    Cluster, PATIENCE, Process, binary, eventually, http, kill, listens, wait_not_ready,
+    Cluster, PATIENCE, Process, binary, eventually, http, listens, serve_among, wait_not_ready,
 };
 use crate::watch_faults::write;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
@@ -10,7 +10,6 @@ use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
 use holdfast_net::metrics::Metrics;
 use holdfast_net::peer::{PeerAddress, PeerEvent, Peers};
-use rustix::process::Signal;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// Bootstraps three nodes without configuration files, so that each start can change the list.
-fn formed(dir: &Path) -> Cluster {
+pub(crate) fn formed(dir: &Path) -> Cluster {
     let mut three = Cluster::new(dir);
     let list = three.list();
     (0..3).for_each(|node| three.serve(node, &["--cluster-state", "new", MEMBERS, &list]));
@@ -120,18 +119,15 @@ fn an_extra_node_reports_that_the_cluster_formed_without_it() {
     let three = formed(dir.path());
     let (port, peer) = (three.port + 3, three.peer(3));
     for state in ["new", "existing"] {
-        let mut command = binary();
-        command.args(["serve", "--name", "n4", "--cluster-state", state, "--data-dir"]);
-        command.arg(dir.path().join(state)).args(["--http-addr", &format!("127.0.0.1:{port}")]);
-        command.args([MEMBERS, &format!("{},n4={peer}", three.list())]);
+        let (list, data) = (format!("{},n4={peer}", three.list()), dir.path().join(state));
+        let command = serve_among("n4", &list, port, &data, &["--cluster-state", state]);
         let mut fourth = Process::start(command);
         let why = eventually("it says so", || {
             let (_, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
             why.contains("n1, n2, n3, without n4").then_some(why)
         });
         assert!(why.contains("holdfast cluster join n4"), "{why}");
-        kill(fourth.pid(), Signal::TERM);
-        assert_eq!(fourth.ended(), Some(0), "{}", fourth.text());
+        fourth.stop();
     }
     (0..3).for_each(|node| three.ready(node));
 }
@@ -173,7 +169,7 @@ fn a_stopping_node_definitely_rejects_writes_it_never_forwarded() {
     }
 }
 
-fn hello(name: &str, member: u64) -> Hello {
+pub(crate) fn hello(name: &str, member: u64) -> Hello {
     Hello {
         protocol: PROTOCOL_VERSION,
         name: name.into(),
@@ -194,6 +190,12 @@ fn hello(name: &str, member: u64) -> Hello {
     }
 }
 
+pub(crate) async fn bound() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
+    (listener, address)
+}
+
 /// Proxies connections to `to`. Those of an earlier generation stay open but carry nothing, as
 /// during TCP's retransmission backoff after an outage.
 async fn relay(listener: TcpListener, to: String, outages: watch::Sender<u64>) {
@@ -211,11 +213,6 @@ async fn relay(listener: TcpListener, to: String, outages: watch::Sender<u64>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unresponsive_connection_is_reopened() {
-    let bound = async || {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
-        (listener, address)
-    };
     let ((n1, at_n1), (n2, at_n2), (way, at_way)) = (bound().await, bound().await, bound().await);
     let outages = watch::Sender::new(0);
     tokio::spawn(relay(way, at_n2, outages.clone()));
@@ -259,8 +256,7 @@ fn a_cluster_survives_losing_its_bootstrap_node_before_it_leads() {
     trio.start(1, binary(), &new);
     trio.start(2, binary(), &new);
     trio.node(1).wait_for_line("it joins", |line| line.contains("joined cluster"));
-    trio.kill(0);
-    std::fs::remove_dir_all(trio.data(0)).expect("removed");
+    trio.wipe(0);
     trio.ready(1);
     trio.ready(2);
     assert_eq!(http(trio.port + 2, "PUT", "/v1/kv/colour", b"blue").0, 200);

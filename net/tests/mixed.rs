@@ -4,11 +4,10 @@
 
 use crate::common;
 use crate::common::{
-    Cluster, Process, address, binary, command, eventually, holdfast, http, http_with, kill,
+    Cluster, Process, address, binary, command, done, eventually, holdfast, http, http_with,
     listens, metric, stderr, wait_ready,
 };
 use crate::released::Release::{self, R01fa7c2, R8d5372e, R83bf8634, Rc6d99715};
-use rustix::process::Signal;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -177,8 +176,7 @@ impl Mixed {
 
 /// Stops a load, asserts that it found no error, and returns its report.
 fn report(mut load: Process) -> Value {
-    kill(load.pid(), Signal::TERM);
-    assert_eq!(load.ended(), Some(0), "{}", load.text());
+    load.stop();
     let told = load.wait_for_line("a report", |line| line.starts_with('{'));
     serde_json::from_str(&told).expect("JSON")
 }
@@ -254,9 +252,7 @@ fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
         mixed.trio.start_seeded(node, &[]);
         let port = mixed.trio.port + node;
         let at = address(port);
-        let join = mixed.trio.args(&["cluster", "join", name, "--timeout", "60"]);
-        let join = binary().args(join).output().expect("it runs");
-        assert!(join.status.success(), "{}", common::stderr(&join));
+        mixed.trio.must(&["cluster", "join", name, "--timeout", "60"]);
         wait_ready(port);
         let check = ["bench", "--check", ledger, "--endpoint", &format!("http://{at}")];
         let check = binary().args(check).output().expect("it runs");
@@ -382,7 +378,7 @@ fn upgraded_without_a_failed_call(release: Release) {
     let (endpoints, old) = (mixed.trio.args(&[]), || command(&program));
     let create =
         old().args(["stream", "create", "events", "--timeout", "60"]).args(&endpoints).output();
-    crate::users::done(&create.expect("it runs"));
+    done(&create.expect("it runs"));
     if release >= Rc6d99715 {
         crate::history::enable(mixed.trio.port);
     }
@@ -409,8 +405,7 @@ fn upgraded_without_a_failed_call(release: Release) {
     });
     let describe =
         binary().args(["stream", "describe", "events", "--json"]).args(&endpoints).output();
-    let stream: Value =
-        serde_json::from_str(&crate::users::done(&describe.expect("it runs"))).expect("JSON");
+    let stream: Value = serde_json::from_str(&done(&describe.expect("it runs"))).expect("JSON");
     assert_eq!(stream["version"], rounds(0) + rounds(1), "every append took effect once");
     eprintln!("{} calls, none failed", 4 * (rounds(0) + rounds(1)));
     mixed.nothing_is_lost(bench, ledger);

@@ -6,9 +6,7 @@ use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_net::config::Settings;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
-const NEW: [&str; 2] = ["--cluster-state", "new"];
 /// Makes a node act as a build without idempotency keys.
 const OLDER: [&str; 2] = ["--upgrade-entry-types", "1012"];
 const DUPLICATES: &str = "holdfast_deduplicated_proposals_total";
@@ -33,15 +31,6 @@ pub(crate) fn labelled(port: u16, name: &str, label: &str) -> Option<u64> {
     scrape(port).into_iter().find(|(series, _)| wanted(series)).map(|(_, value)| value)
 }
 
-pub(crate) fn cluster(dir: &Path, last: &[&str]) -> Cluster {
-    let mut trio = Cluster::over(dir);
-    for node in 0..3 {
-        trio.start(node, binary(), &[&NEW[..], if node == 2 { last } else { &[] }].concat());
-    }
-    trio.all_ready();
-    trio
-}
-
 fn put_once(port: u16, key: &str) -> (u16, String) {
     let header = format!("idempotency-key: {key}");
     http_with(port, "PUT", &format!("/v1/kv/{key}"), &[&header], b"v")
@@ -50,7 +39,7 @@ fn put_once(port: u16, key: &str) -> (u16, String) {
 #[test]
 fn no_counter_appears_late_and_a_dead_member_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let counters = |port| -> BTreeSet<String> {
         let is_counter =
             |it: &String| it.split('{').next().is_some_and(|it| it.ends_with("_total"));
@@ -75,8 +64,7 @@ fn no_counter_appears_late_and_a_dead_member_is_reported() {
 
 #[test]
 fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let count = || scrape(dev.http).get(DUPLICATES).copied();
     let first = put_once(dev.http, "a");
     assert_eq!((first.0, count()), (200, Some(0)));
@@ -97,7 +85,7 @@ fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
 #[test]
 fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &OLDER);
+    let mut trio = Cluster::with_flags_on_n3(dir.path(), &OLDER);
     let port = trio.port;
     let below = |node: u16, name: &str| {
         labelled(port + node, "holdfast_member_below_floor", &format!("member=\"{name}\""))
@@ -122,7 +110,7 @@ fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
 #[test]
 fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     eventually("n1 knows the build of n3", || {
         (trio.local_status(0)?["entry_types"]["held_back_by"].as_array()?.is_empty()).then_some(())
     });
@@ -141,7 +129,7 @@ fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
 #[test]
 fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     // No route proposes such an entry, so n3 moves into this process.
     trio.stop(2);
     let peer = |node: u16| trio.peer(node);
@@ -181,11 +169,7 @@ fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
 #[test]
 fn failed_snapshots_are_counted_from_zero_in_every_group() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &[&NEW[..], &["--snapshot-entries", "40"]].concat());
-    }
-    trio.all_ready();
+    let trio = Cluster::of_three(dir.path(), &["--snapshot-entries", "40"]);
     let port = trio.port;
     eventually("a stream", || {
         [201, 409].contains(&http(port, "PUT", "/v1/streams/s", b"{}").0).then_some(())

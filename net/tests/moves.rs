@@ -1,7 +1,8 @@
 //! Partition moves between real nodes, requested by operators and brokers.
 
-use crate::common::{Dev, eventually, http, kill, restart, stderr, stdout};
-use crate::users::{done, fed};
+use crate::common::{
+    Dev, PASSWORD, done, eventually, fed, http_json, kill, restart, stderr, wait_for_owner,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -24,38 +25,21 @@ fn copies(dir: &Path, node: &str, place: &str, topic: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.to_string_lossy().ends_with(&format!("-{topic}"))).collect()
 }
 
-fn in_order(dev: &Dev, args: &[&str]) -> String {
-    let output = dev.run(args);
-    assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
-    stdout(&output)
-}
-
-fn killed(dev: &Dev, name: &str) -> String {
-    let status = dev.status();
-    let members = status["members"].as_array().expect("members");
-    let member = members.iter().find(|m| m["name"] == name).expect("a member");
-    kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    dev.process.wait_for_line("the line that starts it again", |line| {
-        line.contains("holdfast serve --config ") && line.contains(name)
-    })
-}
-
 #[test]
 fn a_drained_node_gets_no_partitions_until_it_is_resumed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "12", "--json"]);
     assert_eq!(owned(&dev, "orders"), [4, 4, 4]);
     eventually("its copies", || {
         (copies(dir.path(), "n2", "topics", "orders").len() == 4).then_some(())
     });
-    let plan = in_order(&dev, &["node", "drain", "n2", "--plan"]);
+    let plan = dev.must(&["node", "drain", "n2", "--plan"]);
     assert!(plan.contains("2 from n2 to n1") && plan.contains("2 from n2 to n3"), "{plan}");
     assert_eq!(owned(&dev, "orders"), [4, 4, 4], "a plan changes nothing");
     let asked = dev.run(&["node", "drain", "n2"]);
     assert_eq!(asked.status.code(), Some(2), "nobody is there to agree");
     assert_eq!(owned(&dev, "orders"), [4, 4, 4]);
-    in_order(&dev, &["node", "drain", "n2", "--yes", "--timeout", "40"]);
+    dev.must(&["node", "drain", "n2", "--yes", "--timeout", "40"]);
     assert_eq!(owned(&dev, "orders"), [6, 0, 6]);
     eventually("the old copies are let go", || {
         let (live, gone) = (
@@ -65,20 +49,20 @@ fn a_drained_node_gets_no_partitions_until_it_is_resumed() {
         (live.is_empty() && gone.len() == 4).then_some(())
     });
     // The request is idempotent, and survives a leader change.
-    in_order(&dev, &["node", "drain", "n2"]);
+    dev.must(&["node", "drain", "n2"]);
     let leader = dev.leader().0;
     let to = if leader == "n1" { "n3" } else { "n1" };
-    in_order(&dev, &["cluster", "transfer", to]);
+    dev.must(&["cluster", "transfer", to]);
     dev.json(&["topic", "create", "late", "--partitions", "4", "--json"]);
     assert_eq!(owned(&dev, "late")[1], 0);
     let refused = dev.run(&["partition", "move", "late/0", "--to", "n2"]);
     assert!(stderr(&refused).contains("node resume n2"), "{}", stderr(&refused));
-    in_order(&dev, &["node", "resume", "n2"]);
-    in_order(&dev, &["node", "rebalance", "--yes", "--timeout", "40"]);
+    dev.must(&["node", "resume", "n2"]);
+    dev.must(&["node", "rebalance", "--yes", "--timeout", "40"]);
     let (orders, late) = (owned(&dev, "orders"), owned(&dev, "late"));
     let all = [0, 1, 2].map(|node| orders[node] + late[node]);
     assert!(all.iter().all(|count| [5, 6].contains(count)), "{all:?}");
-    let text = in_order(&dev, &["node", "rebalance"]);
+    let text = dev.must(&["node", "rebalance"]);
     assert!(text.contains("nothing is left to move"), "{text}");
     let left = dev.run(&["cluster", "leave", "n2"]);
     assert!(stderr(&left).contains("holdfast node drain n2"), "{}", stderr(&left));
@@ -87,14 +71,12 @@ fn a_drained_node_gets_no_partitions_until_it_is_resumed() {
 
 #[test]
 fn partitions_move_with_authentication_enabled() {
-    const PASSWORD: &str = "correct horse battery";
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "60", "--json"]);
     eventually("owners", || (owned(&dev, "orders") == [20; 3]).then_some(()));
     let follower = (dev.leader().2 + 1) % 3;
     let (data, home) = (dir.path().join("n1"), dir.path().join("home"));
-    eventually("the way in", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(&data);
     let data = data.to_str().expect("UTF-8");
     done(&fed(&home, &["user", "add", "alice", "--admin", "--data-dir", data], PASSWORD));
     let url = dev.url(follower);
@@ -111,16 +93,15 @@ fn partitions_move_with_authentication_enabled() {
 
 #[test]
 fn a_drain_continues_when_the_leader_is_killed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "90", "--json"]);
     eventually("owners", || (owned(&dev, "orders") == [30; 3]).then_some(()));
     let leader = dev.leader().0;
     let drained = if leader == "n3" { "n2" } else { "n3" };
     let begun = dev.run(&["node", "drain", drained, "--yes", "--timeout", "0.3"]);
     assert!(matches!(begun.status.code(), Some(0 | 3)), "{}", stderr(&begun));
-    let again = restart(&killed(&dev, &leader));
-    in_order(&dev, &["node", "drain", drained, "--yes", "--timeout", "60"]);
+    let again = restart(&dev.kill(&leader));
+    dev.must(&["node", "drain", drained, "--yes", "--timeout", "60"]);
     let owned = owned(&dev, "orders");
     let position = usize::from(drained == "n3") + 1;
     assert_eq!((owned[position], owned.iter().sum::<usize>()), (0, 90), "{owned:?}");
@@ -135,22 +116,21 @@ fn while_still(dev: &Dev, pid: u64, lasts: Duration, args: &[&str]) -> String {
             std::thread::sleep(lasts);
             kill(pid, Signal::CONT);
         });
-        in_order(dev, args)
+        dev.must(args)
     })
 }
 
 #[test]
 fn drains_and_moves_wait_for_a_briefly_unavailable_node() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
-    in_order(&dev, &["node", "drain", "n1"]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
+    dev.must(&["node", "drain", "n1"]);
     dev.json(&["topic", "create", "orders", "--partitions", "4", "--json"]);
     let shown = dev.json(&["partition", "list", "--node", "n2", "--json", "--linearizable"]);
     let partition = format!("orders/{}", shown["partitions"][0]["partition"]);
     let pid = dev.status()["members"][2]["pid"].as_u64().expect("a process id");
     let moved = ["partition", "move", &partition, "--to", "n3", "--timeout", "40"];
     for args in [&moved[..], &["node", "drain", "n2", "--yes", "--timeout", "40"]] {
-        in_order(&dev, &["cluster", "transfer", "n1", "--timeout", "40"]);
+        dev.must(&["cluster", "transfer", "n1", "--timeout", "40"]);
         kill(pid, Signal::STOP);
         eventually("the leader misses it", || {
             (dev.json(&["node", "list", "--json"])["nodes"][2]["answers"] == false).then_some(())
@@ -163,21 +143,20 @@ fn drains_and_moves_wait_for_a_briefly_unavailable_node() {
 
 #[test]
 fn a_new_leader_does_not_assume_that_silent_nodes_are_down() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
-    in_order(&dev, &["node", "drain", "n3"]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
+    dev.must(&["node", "drain", "n3"]);
     dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
-    in_order(&dev, &["node", "resume", "n3"]);
+    dev.must(&["node", "resume", "n3"]);
     // This timeout is long enough for a busy machine.
     let patient = " --election-min-ms 5000 --election-max-ms 10000";
-    let again = restart(&(killed(&dev, "n2") + patient));
-    in_order(&dev, &["cluster", "transfer", "n1", "--timeout", "40"]);
+    let again = restart(&(dev.kill("n2") + patient));
+    dev.must(&["cluster", "transfer", "n1", "--timeout", "40"]);
     eventually("n2 is back", || {
         (dev.json(&["node", "list", "--json"])["nodes"][1]["answers"] == true).then_some(())
     });
     let pid = dev.status()["members"][2]["pid"].as_u64().expect("a process id");
     kill(pid, Signal::STOP);
-    in_order(&dev, &["cluster", "transfer", "n2", "--timeout", "40"]);
+    dev.must(&["cluster", "transfer", "n2", "--timeout", "40"]);
     let rebalance = ["node", "rebalance", "--yes", "--timeout", "40"];
     while_still(&dev, pid, Duration::from_millis(500), &rebalance);
     assert_eq!(owned(&dev, "orders"), [2, 2, 2]);
@@ -187,15 +166,14 @@ fn a_new_leader_does_not_assume_that_silent_nodes_are_down() {
 
 #[test]
 fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
     eventually("its copies", || {
         (copies(dir.path(), "n3", "topics", "orders").len() == 2).then_some(())
     });
     let refused = dev.run(&["node", "drain", "n3", "--lost", "--yes"]);
     assert!(stderr(&refused).contains("n3 is reachable"), "{}", stderr(&refused));
-    let line = killed(&dev, "n3");
+    let line = dev.kill("n3");
     eventually("the leader misses it", || {
         let nodes = dev.json(&["node", "list", "--json"]);
         (nodes["nodes"][2]["answers"] == false).then_some(())
@@ -204,7 +182,7 @@ fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
     assert_eq!(waits.status.code(), Some(3));
     assert!(stderr(&waits).contains("--lost"), "{}", stderr(&waits));
     assert_eq!(owned(&dev, "orders"), [2, 2, 2]);
-    in_order(&dev, &["node", "drain", "n3", "--lost", "--yes", "--timeout", "40"]);
+    dev.must(&["node", "drain", "n3", "--lost", "--yes", "--timeout", "40"]);
     assert_eq!(owned(&dev, "orders"), [3, 3, 0]);
     // The node returns, and retains its copies for an operator to inspect.
     let back = restart(&line);
@@ -221,13 +199,12 @@ fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
 
 #[test]
 fn a_forced_move_waits_as_long_as_a_forced_drain() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "3", "--json"]);
     let shown = dev.json(&["partition", "list", "--node", "n3", "--json", "--linearizable"]);
     let partition = format!("orders/{}", shown["partitions"][0]["partition"]);
     let begun = Instant::now();
-    killed(&dev, "n3");
+    dev.kill("n3");
     eventually("it is given up", || {
         let args = ["partition", "move", &partition, "--to", "n1", "--lost", "--timeout", "10"];
         dev.run(&args).status.success().then_some(())
@@ -238,14 +215,10 @@ fn a_forced_move_waits_as_long_as_a_forced_drain() {
 
 #[test]
 fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--json"]);
     let port = |node: &str| dev.http + node[1..].parse::<u16>().expect("a number") - 1;
-    let ask = |node: &str, method: &str, path: &str| -> (u16, Value) {
-        let (status, body) = http(port(node), method, path, b"");
-        (status, serde_json::from_str(&body).expect("JSON"))
-    };
+    let ask = |node: &str, method: &str, path: &str| http_json(port(node), method, path, &[], "");
     let here = |node: &str| {
         let shown = ask(node, "GET", "/v1/partitions?here=true").1;
         let row = shown["partitions"].get(0)?.clone();
@@ -268,7 +241,7 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
         let (status, said) = ask(target, "POST", &path);
         assert_eq!((status, &said["changed"]), (200, &changed.into()), "{said}");
     }
-    in_order(&dev, &["partition", "move", "orders/0", "--to", target]);
+    dev.must(&["partition", "move", "orders/0", "--to", target]);
     assert_eq!(here(target).expect("the same directory").1, new);
 
     let kept = |reason: &str| {
@@ -289,10 +262,10 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
     assert_eq!(fs::read(new.join("records")).expect("there"), b"a b c");
 
     // An aborted move keeps the owner, and leaves nothing on the target.
-    in_order(&dev, &["partition", "abort", "orders/0"]);
+    dev.must(&["partition", "abort", "orders/0"]);
     let waits = dev.run(&["partition", "move", "orders/0", "--to", &owner, "--timeout", "2"]);
     assert_eq!(waits.status.code(), Some(3), "{}", stderr(&waits));
-    let text = in_order(&dev, &["partition", "abort", "orders/0"]);
+    let text = dev.must(&["partition", "abort", "orders/0"]);
     assert!(text.contains(&format!("stays with {target}")), "{text}");
     eventually("its directory goes", || {
         copies(dir.path(), &owner, "topics", "orders").is_empty().then_some(())
@@ -302,23 +275,22 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
 
 #[test]
 fn a_child_is_moved_apart_from_its_parent_partition_by_partition() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let owners = |topic: &str| {
         let shown = dev.json(&["partition", "list", topic, "--json", "--linearizable"]);
         let rows = shown["partitions"].as_array().expect("partitions").iter();
         rows.map(|row| row["node"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
     };
     for topic in ["orders", "copy"] {
-        in_order(&dev, &["topic", "create", topic, "--partitions", "3"]);
+        dev.must(&["topic", "create", topic, "--partitions", "3"]);
         eventually("it has owners", || (owners(topic).len() == 3).then_some(()));
     }
-    in_order(&dev, &["partition", "move", "copy/0", "--to", &owners("orders")[0]]);
-    in_order(&dev, &["link", "attach", "copy", "--parent", "orders"]);
+    dev.must(&["partition", "move", "copy/0", "--to", &owners("orders")[0]]);
+    dev.must(&["link", "attach", "copy", "--parent", "orders"]);
     let before = owners("copy");
-    assert!(in_order(&dev, &["link", "separate", "copy", "--dry-run"]).contains("copy/0"));
+    assert!(dev.must(&["link", "separate", "copy", "--dry-run"]).contains("copy/0"));
     assert_eq!(owners("copy"), before);
-    in_order(&dev, &["link", "separate", "copy", "--timeout", "60"]);
+    dev.must(&["link", "separate", "copy", "--timeout", "60"]);
     assert!(owners("copy").iter().zip(owners("orders")).all(|(child, parent)| *child != parent));
     assert_eq!(dev.json(&["link", "separate", "copy", "--json"])["moves"], Value::Array(vec![]));
     dev.stop();

@@ -2,18 +2,17 @@
 //! later, one with fewer capabilities, and a future build.
 
 use crate::common::PATIENCE;
+use crate::members::{self, bound};
 use bytes::Bytes;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::codec;
 use holdfast_consensus::fault::Refusal;
-use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION, admit};
+use holdfast_consensus::handshake::{Hello, admit};
 use holdfast_consensus::message::{Message, Outcome, SendLane};
 use holdfast_consensus::wire::{
     Frame, FrameKind, decode_hello, decode_message, encode_frame, encode_hello, encode_message,
 };
-use holdfast_consensus::{
-    ClusterId, CorruptEntry, Index, LogId, MemberId, Membership, Term, Ticket,
-};
+use holdfast_consensus::{ClusterId, CorruptEntry, Index, LogId, MemberId, Term, Ticket};
 use holdfast_net::config::{ClusterState, MemberEntry, Settings};
 use holdfast_net::metrics::Metrics;
 use holdfast_net::node;
@@ -31,22 +30,12 @@ const LANES: usize = 2;
 
 fn hello(name: &str, member: u64) -> Hello {
     Hello {
-        protocol: PROTOCOL_VERSION,
-        name: name.into(),
-        member: MemberId(member),
         cluster: ClusterId(9),
         epoch: 7,
-        group: 0,
-        boot: 1,
         term: Term(0),
-        durable: LogId::default(),
-        commit: Index(0),
-        forming: None,
-        membership: Membership::default(),
-        http: String::new(),
         build: "0.1.0".into(),
         newest_type: 1012,
-        volume: 0,
+        ..members::hello(name, member)
     }
 }
 
@@ -192,8 +181,7 @@ async fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
 /// Starts n1's transport with n2 as a peer. Also returns its address and the events that it
 /// delivers.
 async fn transport(n2: &str) -> (Peers, String, Arc<Mutex<Vec<PeerEvent>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
+    let (listener, address) = bound().await;
     let events = Arc::new(Mutex::new(Vec::new()));
     let told = Arc::clone(&events);
     let n2 = PeerAddress { name: "n2".into(), address: n2.into() };
@@ -206,12 +194,6 @@ async fn transport(n2: &str) -> (Peers, String, Arc<Mutex<Vec<PeerEvent>>>) {
         Arc::new(move |event| told.lock().expect("unpoisoned").push(event)),
     );
     (peers, address, events)
-}
-
-async fn bound() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    (listener, address)
 }
 
 fn vote() -> Message {

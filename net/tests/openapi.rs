@@ -1,13 +1,12 @@
 //! The OpenAPI document states the bounds that the node enforces.
 
-use crate::common::{Dev, http};
+use crate::common::{Dev, get_json, http};
 use serde_json::{Value, json};
 
 fn start() -> (tempfile::TempDir, Dev, Value) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
-    let document = serde_json::from_str(&http(dev.http, "GET", "/v1/openapi.json", b"").1);
-    (dir, dev, document.expect("JSON"))
+    let (dir, dev) = Dev::temporary(1, &[]);
+    let document = get_json(dev.http, "/v1/openapi.json");
+    (dir, dev, document)
 }
 
 /// The values at and just beyond each bound of a schema, and whether each is valid.

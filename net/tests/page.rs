@@ -1,6 +1,6 @@
 //! The status page, tested in a browser if one is installed.
 
-use crate::common::{Cluster, binary, eventually, http};
+use crate::common::{Cluster, eventually, http};
 use crate::prerequisite;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -42,11 +42,7 @@ fn shown(url: &str) -> Option<String> {
 #[test]
 fn the_page_shows_healthy_and_unhealthy_members() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let (status, page) = http(trio.port, "GET", "/", b"");
     assert_eq!(status, 200);
     assert!(!page.contains("<script>") && page.contains("status.js"), "no script within: {page}");

@@ -1,6 +1,6 @@
 //! Who may read a data directory.
 
-use crate::common::{Dev, eventually, holdfast, stderr};
+use crate::common::{Dev, done, eventually, holdfast};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -17,8 +17,7 @@ fn state_is_private_and_partition_data_follows_the_umask() {
     let dev = Dev::start(dir.path(), 1, &[]);
     let image = image.to_str().expect("UTF-8");
     for words in [&["stream", "create", "s", "--timeout", "60"][..], &["export", image]] {
-        let output = dev.run(words);
-        assert!(output.status.success(), "{}", stderr(&output));
+        dev.must(words);
     }
     let port = dev.http;
     dev.stop();
@@ -34,8 +33,7 @@ fn state_is_private_and_partition_data_follows_the_umask() {
 
     let imported = dir.path().join("imported");
     let target = imported.to_str().expect("UTF-8");
-    let output = holdfast(&["import", image, "--name", "n1", "--data-dir", target]);
-    assert!(output.status.success(), "{}", stderr(&output));
+    done(&holdfast(&["import", image, "--name", "n1", "--data-dir", target]));
     assert_eq!(mode(&imported.join("snap")), 0o700);
 
     // As an earlier release left them.

@@ -1,16 +1,12 @@
 //! Where real nodes place partitions: children apart from their parents, and a share on each new voter.
 
-use crate::common::{Cluster, binary, eventually, http, http_with, stderr};
+use crate::common::{Cluster, binary, eventually, get_json, http, http_json, stderr};
 use serde_json::{Value, json};
-
-fn get(port: u16, path: &str) -> Value {
-    serde_json::from_str(&http(port, "GET", path, b"").1).expect("JSON")
-}
 
 /// The owner of each partition, once all `count` have one.
 fn owners(port: u16, topic: &str, count: usize) -> Vec<Value> {
     eventually("every partition has an owner", || {
-        let topic = get(port, &format!("/v1/topics/{topic}?level=linearizable"));
+        let topic = get_json(port, &format!("/v1/topics/{topic}?level=linearizable"));
         let owners = topic["owners"].as_array().filter(|owners| owners.len() == count)?;
         Some(owners.iter().map(|owner| owner["node"].clone()).collect())
     })
@@ -30,11 +26,11 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
     assert!(rules["rebalance_on_join"] == true && rules["separate_children"] == false, "{rules}");
     run(&cluster, "topic create orders --partitions 6");
     assert_eq!(owners(port, "orders", 6), ["n1"; 6]);
-    assert_eq!(get(port, "/v1/members")["entry_types"]["used"], 1021);
+    assert_eq!(get_json(port, "/v1/members")["entry_types"]["used"], 1021);
 
     cluster.grow_to_three();
     eventually("each voter has two partitions", || {
-        let said = get(port, "/v1/nodes");
+        let said = get_json(port, "/v1/nodes");
         let counts: Vec<_> =
             said["nodes"].as_array()?.iter().map(|node| node["partitions"].clone()).collect();
         (counts == [2, 2, 2] && said["rebalancing"] == false).then_some(())
@@ -43,7 +39,7 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
     run(&cluster, "topic create copy --partitions 6 --parent orders --delay 30s");
     let (parent, child) = (owners(port, "orders", 6), owners(port, "copy", 6));
     assert!(parent.iter().zip(&child).all(|(a, b)| a != b), "{parent:?} {child:?}");
-    let link = get(port, "/v1/links/copy?level=linearizable");
+    let link = get_json(port, "/v1/links/copy?level=linearizable");
     assert!(link["parent"] == "orders" && link["delay_ms"] == 30_000, "{link}");
     assert_eq!(link["attachment"], link["child_incarnation"], "one entry created both");
 }
@@ -51,17 +47,11 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
 #[test]
 fn a_topic_with_a_link_is_created_completely_or_not_at_all() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    trio.start(0, binary(), &["--cluster-state", "new"]);
-    trio.start(1, binary(), &["--cluster-state", "new"]);
-    trio.start(2, binary(), &["--cluster-state", "new", "--upgrade-entry-types", "1020"]);
-    trio.all_ready();
+    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1020"]);
     let port = trio.port;
     let create = |link: &Value| {
         let body = json!({ "name": "copy", "partitions": 2, "link": link }).to_string();
-        let (status, said) =
-            http_with(port, "POST", "/v1/topics", &["idempotency-key: a"], body.as_bytes());
-        (status, serde_json::from_str::<Value>(&said).expect("JSON"))
+        http_json(port, "POST", "/v1/topics", &["idempotency-key: a"], &body)
     };
 
     // While a member is older, partitions still get owners, and the new request is rejected.

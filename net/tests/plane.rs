@@ -2,12 +2,10 @@
 //! only when the topic's deletion is confirmed.
 
 use crate::common;
-use crate::common::{Dev, Process, eventually, http, kill, metric, stdout};
-use rustix::process::Signal;
+use crate::common::{Dev, Process, eventually, get_json, metric, restart, stdout};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 fn names(dir: PathBuf) -> BTreeSet<String> {
     let Ok(entries) = std::fs::read_dir(dir) else { return BTreeSet::new() };
@@ -30,8 +28,7 @@ fn trash(dir: &Path, node: u16, topic: &str) -> BTreeSet<String> {
 }
 
 fn local(port: u16) -> Value {
-    let (_, body) = http(port, "GET", "/v1/status?scope=local", b"");
-    serde_json::from_str(&body).expect("JSON")
+    get_json(port, "/v1/status?scope=local")
 }
 
 fn owners(topic: &Value) -> Vec<String> {
@@ -39,29 +36,9 @@ fn owners(topic: &Value) -> Vec<String> {
     owners.iter().map(|o| o["node"].as_str().expect("a node").to_owned()).collect()
 }
 
-fn restart(line: &str) -> Process {
-    let mut words = line.split(' ');
-    let mut command = Command::new(words.next().expect("an executable"));
-    command.args(words);
-    Process::start(command)
-}
-
-/// Kills a node of `dev`, and returns its restart command.
-fn killed(dev: &Dev, node: u16) -> String {
-    let name = format!("n{node}");
-    let status = dev.status();
-    let members = status["members"].as_array().expect("members");
-    let member = members.iter().find(|m| m["name"] == name.as_str()).expect("a member");
-    kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    dev.process.wait_for_line("the line that starts it again", |line| {
-        line.contains("holdfast serve --config ") && line.contains(&name)
-    })
-}
-
 #[test]
 fn partitions_are_spread_over_the_nodes_and_a_deleted_topic_goes_to_the_trash_of_each() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     let created = dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
     let placed = owners(&created);
     assert_eq!(placed.len(), 6, "all owners are known at once: {created}");
@@ -106,8 +83,7 @@ fn partitions_are_spread_over_the_nodes_and_a_deleted_topic_goes_to_the_trash_of
 
 #[test]
 fn directories_with_a_foreign_or_missing_stamp_are_kept_and_listed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     dev.json(&["topic", "create", "orders", "--json"]);
     let copy = eventually("its copy", || copies(dir.path(), 1, "orders").into_iter().next());
     let topics = dir.path().join("n1/data/topics");
@@ -149,9 +125,9 @@ fn a_restarted_node_deletes_nothing_while_its_peers_are_down() {
     };
     eventually("every node has its copies", || (1..=3).all(|n| mine(n) == 4).then_some(()));
     // The node misses a deletion, and comes back alone.
-    let third = killed(&dev, 3);
+    let third = dev.kill("n3");
     dev.json(&["topic", "delete", "t0", "--json"]);
-    let lines = [killed(&dev, 1), killed(&dev, 2)];
+    let lines = [dev.kill("n1"), dev.kill("n2")];
     let alone = restart(&third);
     let port = dev.http + 2;
     eventually("it is up", || (common::listens(port)).then_some(()));
@@ -175,8 +151,7 @@ fn a_restarted_node_deletes_nothing_while_its_peers_are_down() {
 
 #[test]
 fn another_nodes_partition_storage_is_rejected_unchanged() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 2, &[]);
+    let (dir, dev) = Dev::temporary(2, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "2", "--json"]);
     eventually("copies", || {
         (copies(dir.path(), 1, "orders").len() == 1 && copies(dir.path(), 2, "orders").len() == 1)

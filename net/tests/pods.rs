@@ -1,8 +1,7 @@
 //! What the Helm chart relies on: readiness as a voter, safe stops, local access and token rotation.
 
-use crate::common::{Cluster, binary, eventually, holdfast, http, stderr};
+use crate::common::{Cluster, binary, done, eventually, holdfast, http, stderr, wait_for_owner};
 use crate::streams::said;
-use crate::users::done;
 use std::fs;
 use std::process::Output;
 
@@ -79,7 +78,7 @@ fn the_data_directory_gives_access_without_a_quorum_even_after_a_restart() {
     let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     done(&trio.run_at(0, &["stream", "append", "orders", "a", "--timeout", "60"]));
-    eventually("the secret is written", || trio.data(0).join("access.json").exists().then_some(()));
+    wait_for_owner(&trio.data(0));
     done(&exec(&trio, 0, "user add alice --admin --no-password --timeout 60"));
     let named = exec(&trio, 0, &format!("status --endpoint http://127.0.0.1:{}", trio.port));
     assert!(stderr(&named).contains("requires credentials"), "only the local node gets the secret");

@@ -1,14 +1,11 @@
 //! Reading and deleting the keys of a prefix.
 
-use crate::common::{Dev, holdfast, http, http_with, kill, stdout};
+use crate::common::{Dev, done, holdfast, http, http_json, stdout};
 use crate::logins::{secured, token};
-use crate::users::done;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
 fn call(port: u16, method: &str, path: &str, headers: &[&str]) -> (u16, Value) {
-    let (status, text) = http_with(port, method, path, headers, b"");
-    (status, serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}")))
+    http_json(port, method, path, headers, "")
 }
 
 /// Stores `count` keys `app/0000`, `app/0001` and so on.
@@ -23,8 +20,7 @@ fn fill(port: u16, count: usize) {
 
 #[test]
 fn the_values_of_a_prefix_are_read_in_bounded_pages() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     fill(dev.http, 1001);
     let large = vec![b'x'; 64 << 10];
     let values = (10..27).map(|n| (format!("big/{n}"), &large[..]));
@@ -49,8 +45,7 @@ fn the_values_of_a_prefix_are_read_in_bounded_pages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paging_skips_no_key_that_is_not_text() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let client = holdfast_client::Client::new([dev.url(0)]).expect("an endpoint");
     // These values fill more than one page.
     for byte in 0x80..0xd0 {
@@ -67,8 +62,7 @@ async fn paging_skips_no_key_that_is_not_text() {
 
 #[test]
 fn a_prefix_is_deleted_in_batches_and_a_retry_deletes_nothing_more() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     fill(dev.http, 300);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/app", b"kept").0, 200);
     let delete = |key: &str| {
@@ -91,11 +85,8 @@ fn a_prefix_is_deleted_in_batches_and_a_retry_deletes_nothing_more() {
 
 #[test]
 fn a_node_without_a_quorum_does_not_report_a_prefix_as_deleted() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
-    for member in &dev.status()["members"].as_array().expect("members")[1..] {
-        kill(member["pid"].as_u64().expect("a process id"), Signal::KILL);
-    }
+    let (_dir, dev) = Dev::temporary(3, &[]);
+    dev.kill_all_but(0);
     // Its own replica has no such key.
     let (status, error) = call(dev.http, "DELETE", "/v1/kv?prefix=app/&timeout_ms=300", &[]);
     assert!(status >= 500 && error["may_commit"] == false, "{status} {error}");
@@ -151,8 +142,7 @@ fn prefix_operations_need_the_whole_range_and_skip_reserved_keys() {
 
 #[test]
 fn a_sign_is_not_a_hexadecimal_digit() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     for (method, path, body) in [
         ("POST", "/v1/txn", r#"{"then": [{"put": {"key": "k", "value_hex": "+f+1"}}]}"#),
         ("PUT", "/v1/kv/k?expected_hex=%2Bf", "v"),

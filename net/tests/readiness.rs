@@ -1,8 +1,6 @@
 //! Liveness and readiness from the start of a node.
 
-use crate::common;
 use crate::common::{Cluster, Process, binary, eventually, http, listens, metric};
-use serde_json::Value;
 
 const COMMIT: &str = "holdfast_commit_index";
 const APPLIED: &str = "holdfast_last_applied_index";
@@ -10,23 +8,13 @@ const APPLIED: &str = "holdfast_last_applied_index";
 #[test]
 fn a_restarted_node_is_ready_only_after_catching_up() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     for round in 0..3 {
         trio.kill(2);
         // An election could otherwise take the whole second of load.
         crate::watch_faults::write(trio.port, "PUT", "/v1/kv/elected", b"");
         // Another snapshot is taken after 100 entries: in some rounds the node needs one.
-        let report: Value = common::json(
-            &trio
-                .args(&["bench", "--clients", "8", "--seconds", "1", "--json"])
-                .iter()
-                .map(String::as_str)
-                .collect::<Vec<_>>(),
-        );
+        let report = trio.json(&["bench", "--clients", "8", "--seconds", "1", "--json"]);
         assert!(report["ops"].as_u64() > Some(0), "{report}");
         let port = trio.port;
         let committed = (0..2).map(|node| metric(port + node, COMMIT)).max().expect("two");
@@ -47,11 +35,7 @@ fn a_restarted_node_is_ready_only_after_catching_up() {
 #[test]
 fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.stop_all();
     // Without a quorum, n1 opens its directories and does not sweep them yet.
     trio.start(0, binary(), &[]);
@@ -72,8 +56,7 @@ fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
         "by default it is ready before the sweep"
     );
 
-    let args = trio.args(&["cluster", "rules", "--ready-after-sweep", "on", "--json"]);
-    common::json(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    trio.json(&["cluster", "rules", "--ready-after-sweep", "on", "--json"]);
     eventually("the probe reports the failing sweep", || {
         let (status, said) = http(port, "GET", "/readyz", b"");
         (status == 503 && said.contains("first sweep") && said.contains("failed")).then_some(())
@@ -90,11 +73,7 @@ fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
 #[test]
 fn a_node_is_not_ready_while_its_lag_exceeds_the_limit() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    trio.start(0, binary(), &["--cluster-state", "new"]);
-    trio.start(1, binary(), &["--cluster-state", "new"]);
-    trio.start(2, binary(), &["--cluster-state", "new", "--ready-lag-entries", "1"]);
-    trio.all_ready();
+    let trio = Cluster::with_flags_on_n3(dir.path(), &["--ready-lag-entries", "1"]);
     let mut bench = binary();
     bench.args(trio.args(&["bench", "--clients", "32", "--seconds", "60"]));
     let load = Process::start(bench);

@@ -1,6 +1,6 @@
 //! Generates the pages under `book/src/reference`, and checks that they are current.
 
-use crate::common::{Dev, http};
+use crate::common::{Dev, get_json};
 use crate::conventions::commands;
 use clap::{Arg, Args, Command};
 use holdfast_net::config::{Settings, Tables};
@@ -254,10 +254,8 @@ fn type_section((name, schema): (&String, &Value)) -> String {
 
 #[test]
 fn routes_page_is_current() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
-    let document = http(dev.http, "GET", "/v1/openapi.json", b"").1;
-    let document: Value = serde_json::from_str(&document).expect("JSON");
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let document = get_json(dev.http, "/v1/openapi.json");
     let routes = fields(&document["paths"]).flat_map(|(path, methods)| {
         fields(methods).map(move |(method, operation)| route_section(method, path, operation))
     });

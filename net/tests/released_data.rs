@@ -1,7 +1,9 @@
 //! This build opens data directories of version 8d5372e with every acknowledged write.
 
 use crate::common;
-use crate::common::{Cluster, holdfast, http, json, metric, stdout};
+use crate::common::{
+    Cluster, contents, flip, get_json, holdfast, http, json, metric, stdout, text,
+};
 use crate::released;
 use crate::released::{acknowledged, holds, unpack};
 use serde_json::Value;
@@ -9,10 +11,6 @@ use std::path::Path;
 
 /// The last entry of each log in `cluster.tar.xz`.
 const LAST: u64 = 355;
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
-}
 
 /// Asserts that the log verifies and that a node could start from it.
 fn opens(data: &Path) {
@@ -23,8 +21,7 @@ fn opens(data: &Path) {
 }
 
 fn topics(port: u16) -> Vec<(String, u64, u64)> {
-    let (_, body) = http(port, "GET", "/v1/topics?level=linearizable", b"");
-    let body: Value = serde_json::from_str(&body).expect("JSON");
+    let body = get_json(port, "/v1/topics?level=linearizable");
     let topic = |topic: &Value| {
         let number = |key: &str| topic[key].as_u64().expect("a number");
         let name = topic["name"].as_str().expect("a name").to_owned();
@@ -51,8 +48,7 @@ fn every_acknowledged_write_of_the_released_cluster_is_preserved() {
             assert_eq!(topics(port), kept);
             assert_eq!(http(port, "GET", "/v1/kv/greeting", b"").1, "hello");
         }
-        let check = trio.args(&["bench", "--check", text(&ledger)]);
-        let check = holdfast(&check.iter().map(String::as_str).collect::<Vec<_>>());
+        let check = trio.run(&["bench", "--check", text(&ledger)]);
         assert_eq!(check.status.code(), Some(0), "{}", stdout(&check));
     };
     everything(&trio);
@@ -122,13 +118,6 @@ fn a_single_node_recovers_from_a_torn_tail_an_old_store_and_a_full_disk() {
     }
 }
 
-/// Flips a bit of a file at each of these offsets.
-fn flip(file: &Path, offsets: &[usize]) {
-    let mut bytes = std::fs::read(file).expect("a segment");
-    offsets.iter().for_each(|at| bytes[*at] ^= 0x40);
-    std::fs::write(file, bytes).expect("written");
-}
-
 #[test]
 fn peers_repair_corrupt_entries_of_a_released_log() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -177,7 +166,7 @@ fn an_unverifiable_released_log_fences_its_member_and_is_unchanged() {
     assert_eq!(told.status.code(), Some(1));
     let told: Value = serde_json::from_slice(&told.stdout).expect("JSON");
     assert_eq!(told["plan"]["kind"], "look", "{told}");
-    let evidence = released::contents(&third);
+    let evidence = contents(&third);
     trio.start_all();
     common::eventually("it says that it is held", || {
         trio.local_status(2).filter(|status| !status["held"].is_null())
@@ -187,7 +176,7 @@ fn an_unverifiable_released_log_fences_its_member_and_is_unchanged() {
     (trio.port..trio.port + 2).for_each(|port| holds(port, &demands));
     assert_eq!(http(trio.port, "PUT", "/v1/kv/after", b"x").0, 200);
     trio.stop_all();
-    let after = released::contents(&third);
+    let after = contents(&third);
     let paths = after.keys().chain(evidence.keys());
     let changed: Vec<_> = paths.filter(|path| after.get(*path) != evidence.get(*path)).collect();
     assert!(changed.is_empty(), "a fenced member changed {changed:?}");

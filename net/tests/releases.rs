@@ -1,11 +1,12 @@
 //! The data and the interfaces of the releases since 0.1.1 work with this build.
 //! The `README.md` in each folder of `fixtures` describes the data.
 
-use crate::common::{Cluster, PATIENCE, binary, command, http, http_with, json, stderr, stdout};
+use crate::common::{
+    Cluster, PATIENCE, binary, command, done, fed, get_json, http, http_with, json, stderr, stdout,
+};
 use crate::history::parsed;
 use crate::released::Release::{self, R01fa7c2, R83bf8634, Rc6d99715};
 use crate::released::{self, acknowledged};
-use crate::users::{done, fed};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -237,13 +238,8 @@ fn interfaces(program: &dyn Fn() -> Command) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     command_line(program, &[], &mut found);
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, program(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
-    let document = http(trio.port, "GET", "/v1/openapi.json", b"").1;
-    let document: Value = serde_json::from_str(&document).expect("JSON");
+    let trio = Cluster::of_programs(dir.path(), [program(), program(), program()], [&[]; 3]);
+    let document = get_json(trio.port, "/v1/openapi.json");
     for (path, methods) in document["paths"].as_object().expect("paths") {
         let methods = methods.as_object().expect("methods").keys();
         found.extend(methods.map(|method| format!("{method} {path}")));

@@ -1,7 +1,6 @@
 //! Remotes, their credentials and their feeds, at nodes that are real processes.
 
-use crate::common::{Cluster, binary, stderr};
-use crate::released::contents;
+use crate::common::{Cluster, binary, is_stored, stderr};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
@@ -84,10 +83,7 @@ fn credentials_are_encrypted_on_disk_and_keys_rotate_without_a_restart() {
     fs::write(&file, NEW).expect("written");
     assert_eq!(credential(&trio), SECRET);
     trio.stop_all();
-    let files = contents(&trio.dir);
-    let has = |text: &str| {
-        files.values().any(|file| file.windows(text.len()).any(|at| at == text.as_bytes()))
-    };
+    let has = |text: &str| is_stored(&trio.dir, text);
     assert_eq!(["far.example", SECRET, OLD, NEW].map(has), [true, false, false, false]);
 }
 

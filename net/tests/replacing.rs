@@ -1,17 +1,13 @@
 //! Incomplete, rejected and repeated `holdfast cluster` commands, and leadership after a stop.
 
-use crate::common::{Cluster, binary, command, eventually, http, kill, metric, stderr, stdout};
+use crate::common::{
+    Cluster, SMALL_DISK, binary, binary_after, command, done, eventually, http, kill, metric,
+    stderr, stdout,
+};
 use crate::released::{self};
 use rustix::process::Signal;
 use serde_json::Value;
-use std::path::Path;
-use std::process::{Command, Output};
-
-fn three(dir: &Path) -> Cluster {
-    let mut cluster = Cluster::of_one(dir, &[]);
-    cluster.grow_to_three();
-    cluster
-}
+use std::process::Output;
 
 fn member(cluster: &Cluster, name: &str, role: &str) -> Value {
     let said = cluster.cluster(0, &["status"]);
@@ -59,7 +55,7 @@ fn twice(cluster: &Cluster, order: &[&str]) -> String {
 #[test]
 fn commands_distinguish_members_of_the_same_name_during_a_replacement() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = three(dir.path());
+    let mut cluster = Cluster::grown(dir.path());
     cluster.kill(2);
     cluster.start_as(3, binary(), "n3", &[]);
     eventually("the empty node waits", || {
@@ -130,10 +126,9 @@ fn membership_commands_are_idempotent_and_need_a_majority() {
 #[test]
 fn a_wiped_bootstrap_node_does_not_create_a_second_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = three(dir.path());
+    let mut cluster = Cluster::grown(dir.path());
     assert_eq!(http(cluster.port, "PUT", "/v1/kv/colour", b"blue").0, 200);
-    cluster.kill(0);
-    std::fs::remove_dir_all(dir.path().join("n1")).expect("removed");
+    cluster.wipe(0);
     cluster.start_seeded(0, &["--cluster-state", "new"]);
     let said = eventually("it decides", || {
         let log = cluster.node(0).text();
@@ -150,7 +145,7 @@ fn a_wiped_bootstrap_node_does_not_create_a_second_cluster() {
 #[test]
 fn a_command_without_effect_reports_no_change() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cluster = three(dir.path());
+    let cluster = Cluster::grown(dir.path());
     let follower = if leads(&cluster, 1) { "n3" } else { "n2" };
     let said = |order: &[&str]| {
         let output = cluster.run_at(0, &[&["cluster"], order, &["--timeout", "60"]].concat());
@@ -171,29 +166,22 @@ fn a_command_without_effect_reports_no_change() {
 fn a_first_release_member_blocks_changes_under_any_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(program) = released::Release::R8d5372e.program() else { return };
-    let mut trio = Cluster::over(dir.path());
-    for (node, program) in (0..).zip([binary(), binary(), command(&program)]) {
-        trio.start(node, program, &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
-    let endpoint = format!("http://127.0.0.1:{}", trio.port);
-    let run = |args: &[&str]| {
-        let mut command = binary();
-        command.arg("cluster").args(args).args(["--endpoint", &endpoint, "--timeout", "3"]);
-        command.output().expect("it runs")
+    let mut trio =
+        Cluster::of_programs(dir.path(), [binary(), binary(), command(&program)], [&[]; 3]);
+    let run = |trio: &Cluster, args: &[&str]| {
+        trio.run_at(0, &[&["cluster"], args, &["--timeout", "3"]].concat())
     };
-    let release_leads = |trio: &Cluster| metric(trio.port + 2, "holdfast_is_leader") == 1;
-    while release_leads(&trio) {
+    while leads(&trio, 2) {
         trio.stop(2);
         trio.start(2, command(&program), &[]);
         trio.all_ready();
     }
-    let why = last_words(&run(&["leave", "n2"]), 3);
+    let why = last_words(&run(&trio, &["leave", "n2"]), 3);
     assert!(why.contains("n3 runs a build") && why.contains("upgrade or start it first"), "{why}");
     eventually("the release leads", || {
-        (run(&["transfer", "n3"]).status.success() || release_leads(&trio)).then_some(())
+        (run(&trio, &["transfer", "n3"]).status.success() || leads(&trio, 2)).then_some(())
     });
-    let why = last_words(&run(&["leave", "n2"]), 3);
+    let why = last_words(&run(&trio, &["leave", "n2"]), 3);
     assert!(why.contains("n3 leads, and runs a build"), "{why}");
 }
 
@@ -208,15 +196,14 @@ fn placed(cluster: &Cluster, topic: &str) -> Vec<Value> {
 }
 
 fn create(cluster: &Cluster, topic: &str) -> Vec<Value> {
-    let output = cluster.run_at(0, &["topic", "create", topic, "--partitions", "6"]);
-    assert!(output.status.success(), "{}", stderr(&output));
+    done(&cluster.run_at(0, &["topic", "create", topic, "--partitions", "6"]));
     placed(cluster, topic)
 }
 
 #[test]
 fn a_replacement_moves_no_partitions_and_reports_stranded_ones() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = three(dir.path());
+    let mut cluster = Cluster::grown(dir.path());
     let before = create(&cluster, "orders");
     assert_eq!(before.iter().filter(|row| row["node"] == "n3").count(), 2, "{before:?}");
     let home = dir.path().join("n3");
@@ -281,12 +268,8 @@ fn a_leader_stopped_during_a_stalled_transfer_picks_another_target() {
 #[test]
 fn leadership_goes_to_a_preferred_member_with_space_also_at_a_stop() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = three(dir.path());
-    // A file size limit simulates a full disk.
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "trap '' XFSZ; ulimit -f 4096; exec \"$0\" \"$@\""]);
-    limited.arg(binary().get_program());
-    cluster.start_as(3, limited, "n4", &["--segment-bytes", "262144"]);
+    let mut cluster = Cluster::grown(dir.path());
+    cluster.start_as(3, binary_after(SMALL_DISK), "n4", &["--segment-bytes", "262144"]);
     cluster.cluster(0, &["join", "n4"]);
     let mut keys = 0..;
     eventually("n4 has no space", || {

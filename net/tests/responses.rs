@@ -1,6 +1,6 @@
 //! Clients that do not read their responses cost bounded memory and do not affect other clients.
 
-use crate::common::{Process, eventually, http, single};
+use crate::common::{Process, eventually, http, memory_mib, single};
 use crate::watch_faults::{Sse, write};
 use holdfast_client::protocol::{Greeting, Identity, Outgoing, Query, Request, RequestBody};
 use holdfast_client::{Client, Level};
@@ -13,10 +13,7 @@ const GROWTH_MAX_MIB: u64 = 200;
 
 /// The anonymous memory of a process in MiB. This leaves out the mapped log.
 fn memory(node: &Process) -> u64 {
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("a process");
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("on Linux");
-    line.trim_end_matches("kB").trim().parse::<u64>().expect("a number") >> 10
+    memory_mib(node.pid(), "RssAnon")
 }
 
 /// Writes 15 values of 60 kB in one entry.

@@ -1,13 +1,13 @@
 //! Backups that run unattended, and what clients see after a restore.
 
 use crate::common::{
-    PATIENCE, Process, binary, eventually, holdfast, http, http_with, json, kill, stderr,
+    PATIENCE, Process, binary, done, eventually, fed, holdfast, http, http_with, json, kill,
+    stderr, text,
 };
 use crate::etcd_client::*;
 use crate::history::{cli, enable};
 use crate::http2::small;
 use crate::released::lone;
-use crate::users::{done, fed};
 use holdfast_fsm::backup::Rows;
 use rustix::process::Signal;
 use sha2::{Digest, Sha256};
@@ -17,10 +17,6 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
-}
 
 fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).expect("a directory").map(|it| it.expect("an entry"));
@@ -270,15 +266,7 @@ fn the_scheduled_backup_rotates_only_after_a_verified_export() {
     let (_other, other_port) = small(&dir.path().join("other"));
     for (name, port) in [(&oldest, port), (&future, port), (&latest, port), (&foreign, other_port)]
     {
-        let endpoint = format!("127.0.0.1:{port}");
-        done(&holdfast(&[
-            "export",
-            text(&backups.join(name)),
-            "--endpoint",
-            &endpoint,
-            "--timeout",
-            "60",
-        ]));
+        done(&cli(port, &["export", text(&backups.join(name))]));
     }
     let before = names(&backups);
     for (keep, damage, status) in [("0", "", 2), ("two", "", 2), ("1", "verify", 1)] {

@@ -1,21 +1,14 @@
 //! A write that is sent again: by `Idempotency-Key`, by the command line, and by the incarnation of a topic.
 
-use crate::common::{Dev, eventually, holdfast, http_with, kill, stderr, stdout};
+use crate::common::{Dev, eventually, holdfast, http_json, http_with, kill, stderr, stdout};
 use rustix::process::Signal;
-use serde_json::Value;
-
-fn json(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_else(|e| panic!("{e}: {text}"))
-}
 
 #[test]
 fn an_idempotency_key_returns_the_first_response_across_nodes_and_leaders() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let ask = |node: u16, method: &str, path: &str, key: &str, body: &str| {
         let key = format!("Idempotency-Key: {key}");
-        let (status, text) = http_with(dev.http + node, method, path, &[&key], body.as_bytes());
-        (status, json(&text))
+        http_json(dev.http + node, method, path, &[&key], body)
     };
     let first = ask(0, "PUT", "/v1/kv/colour", "\"a\"", "blue");
     assert_eq!(first.0, 200, "{first:?}");
@@ -60,8 +53,7 @@ fn an_idempotency_key_returns_the_first_response_across_nodes_and_leaders() {
 
 #[test]
 fn a_topic_is_deleted_by_its_incarnation() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let create = || dev.json(&["topic", "create", "t", "--json"])["incarnation"].to_string();
     let old = create();
     assert!(dev.run(&["topic", "delete", "t", "--incarnation", &old]).status.success());
@@ -85,8 +77,7 @@ fn a_topic_is_deleted_by_its_incarnation() {
 
 #[test]
 fn commands_keep_writing_when_their_node_dies() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let (_, pid, leader) = dev.leader();
     let put = |n: u32| {
         let args = dev.args(leader, &["kv", "put", &format!("k{n}"), "v", "--timeout", "30"]);

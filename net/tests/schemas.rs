@@ -1,6 +1,6 @@
 //! Limits and exactness of schema checks, on a real node.
 
-use crate::common::{Dev, eventually, http, stderr};
+use crate::common::{Dev, done, eventually, http, memory_mib};
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
@@ -12,8 +12,7 @@ struct Topic {
 
 impl Topic {
     fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let dev = Dev::start(dir.path(), 1, &[]);
+        let (dir, dev) = Dev::temporary(1, &[]);
         assert!(dev.run(&["topic", "create", "t"]).status.success());
         Self { dev, dir }
     }
@@ -45,10 +44,7 @@ impl Topic {
     }
 
     fn peak_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.dev.leader().1));
-        let status = status.expect("the node runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
-        line.trim_end_matches("kB").trim().parse::<u64>().expect("a number") >> 10
+        memory_mib(self.dev.leader().1, "VmHWM")
     }
 }
 
@@ -141,7 +137,6 @@ fn a_schema_file_may_be_utf16() {
     let file = topic.dir.path().join("schema.json");
     let units = "\u{feff}{\"type\": \"string\"}\r\n".encode_utf16();
     std::fs::write(&file, units.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).expect("written");
-    let output = topic.dev.run(&["schema", "add", "t", file.to_str().expect("UTF-8")]);
-    assert!(output.status.success(), "{}", stderr(&output));
+    done(&topic.dev.run(&["schema", "add", "t", file.to_str().expect("UTF-8")]));
     assert_eq!(topic.fits("1"), Ok(false));
 }

@@ -1,9 +1,9 @@
 //! Access control on replicas that have missed changes: new nodes, restarted nodes and paused nodes.
 
 use crate::common::{
-    Cluster, binary, eventually, holdfast, http, http_with, kill, listens, stderr,
+    Cluster, binary, eventually, holdfast, http, http_with, kill, listens, patient_options, stderr,
 };
-use holdfast_client::{Client, Error, Level, Options};
+use holdfast_client::{Client, Error, Level};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -70,15 +70,6 @@ impl InFlight {
     }
 }
 
-fn cluster(dir: &Path) -> Cluster {
-    let mut trio = Cluster::over(dir);
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
-    trio
-}
-
 /// Creates the administrator alice and returns her header.
 fn secure(trio: &Cluster) -> String {
     bearer(&user(trio.port, &owner(&trio.data(0)), "alice", ADMIN))
@@ -112,8 +103,8 @@ fn restart_the_others(trio: &mut Cluster) {
 }
 
 fn client(port: u16, token: &str) -> Client {
-    let options = Options { timeout: Duration::from_secs(60), ..Options::default() };
-    Client::with_token([format!("127.0.0.1:{port}")], options, token).expect("an endpoint")
+    Client::with_token([format!("127.0.0.1:{port}")], patient_options(), token)
+        .expect("an endpoint")
 }
 
 #[track_caller]
@@ -126,7 +117,7 @@ fn assert_absent(trio: &Cluster, by: &str, key: &str) {
 #[test]
 fn a_replacement_node_never_serves_an_anonymous_caller() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let (alice, port) = (secure(&trio), trio.port + 2);
     n3_follows(&trio, &alice);
     trio.kill(2);
@@ -157,7 +148,7 @@ fn a_replacement_node_never_serves_an_anonymous_caller() {
 #[test]
 fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let alice = secure(&trio);
     done(trio.port + 2, &alice, "PUT", "/v1/kv/seen", "");
     trio.stop(2);
@@ -173,7 +164,7 @@ fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
 #[test]
 fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.stop(2);
     let alice = secure(&trio);
     let port = restart_n3_alone(&mut trio);
@@ -192,7 +183,7 @@ fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_
 #[test]
 fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let alice = secure(&trio);
     let bob = user(trio.port, &alice, "bob", ADMIN);
     n3_follows(&trio, &alice);
@@ -227,7 +218,7 @@ fn while_n3_is_paused<T>(trio: &Cluster, by: &str, meanwhile: impl FnOnce() -> T
 #[test]
 fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = cluster(dir.path());
+    let trio = Cluster::of_three(dir.path(), &[]);
     let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
     let bob = bearer(&user(n1, &alice, "bob", "{}"));
     for round in 0..5 {
@@ -255,7 +246,7 @@ fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
 #[test]
 fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = cluster(dir.path());
+    let trio = Cluster::of_three(dir.path(), &[]);
     let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
     for round in 0..3 {
         let bob = bearer(&user(n1, &alice, &format!("bob{round}"), ADMIN));
@@ -281,7 +272,7 @@ fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
 #[test]
 fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = cluster(dir.path());
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let (alice, port) = (secure(&trio), trio.port + 2);
     let bob = user(trio.port, &alice, "bob", ADMIN);
     done(trio.port, &alice, "PUT", "/v1/kv/a", "1");

@@ -1,6 +1,6 @@
 //! Real nodes compare their states, and detect a store that was modified externally.
 
-use crate::common::{Dev, eventually, holdfast, http, killed, listens, restart, stdout};
+use crate::common::{Dev, eventually, holdfast, http, killed, listens, put_keys, restart, stdout};
 use holdfast_consensus::traits::{LogReader, LogStore};
 use holdfast_consensus::{Body, Entry, Index, MemberId};
 use holdfast_fsm::startup::{Directory, Partitions};
@@ -43,11 +43,8 @@ fn digests(status: &Value) -> Vec<&str> {
 
 #[test]
 fn a_diverged_node_stops_and_rebuilds_its_store() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
-    for i in 0..40 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), b"written").0, 200);
-    }
+    let (dir, dev) = Dev::temporary(3, &[]);
+    put_keys(dev.http, 40, b"written");
     eventually("all hold it", || {
         let status = dev.status();
         let digests = digests(&status);
@@ -79,8 +76,7 @@ fn a_diverged_node_stops_and_rebuilds_its_store() {
 
 #[test]
 fn two_states_are_compared_row_by_row() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     let image = |name: &str| dir.path().join(name).to_str().expect("UTF-8").to_owned();
     let (one, other) = (image("one.image"), image("other.image"));
     let put = |key: &str, value: &[u8]| http(dev.http, "PUT", &format!("/v1/kv/{key}"), value).0;

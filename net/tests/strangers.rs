@@ -2,8 +2,8 @@
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, holdfast, http, kill, metric, single_command, stdout,
-    wait_ready,
+    Dev, Process, binary, eventually, holdfast, http, kill, metric, send_raw, single_command,
+    stdout, wait_ready,
 };
 use rustix::process::Signal;
 use std::fs::OpenOptions;
@@ -17,13 +17,7 @@ fn unfinished_requests_stay_within_the_connection_limit() {
     let (command, port) = single_command(binary(), dir.path(), &["--http-connections", "8"]);
     let _node = Process::start(command);
     wait_ready(port);
-    let half = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-        stream
-            .write_all(b"PUT /v1/kv/a HTTP/1.1\r\nhost: x\r\ncontent-le")
-            .expect("the node reads");
-        stream
-    };
+    let half = || send_raw(port, b"PUT /v1/kv/a HTTP/1.1\r\nhost: x\r\ncontent-le");
     // Connections that were just closed may count for a moment.
     let held = eventually("eight are held, and the ninth is told so", || {
         let held: Vec<_> = (0..8).map(|_| half()).collect();
@@ -61,8 +55,7 @@ fn goes_on(port: u16, mut node: Process) {
     wait_ready(port);
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"b").0, 200);
     assert!(metric(port, "holdfast_log_lines_lost_total") > 0);
-    kill(node.pid(), Signal::TERM);
-    assert_eq!(node.ended(), Some(0));
+    node.stop();
 }
 
 #[test]
@@ -84,8 +77,7 @@ fn a_node_continues_when_its_log_output_is_unread_or_full() {
 
 #[test]
 fn a_hung_node_does_not_consume_the_whole_timeout() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/a", b"b").0, 200);
     common::wait_for_key(&dev, "a");
     let (_, _, leader) = dev.leader();

@@ -1,16 +1,13 @@
 //! Event streams on real processes.
 
 use crate::common::{
-    Cluster, Dev, binary, eventually, holdfast, http, http_with, json as json_of, listens, stderr,
-    stdout,
+    Cluster, Dev, binary, call_json, eventually, holdfast, http_with, listens, stderr, stdout,
 };
 use serde_json::{Value, json};
 use std::process::Output;
 
 fn call(port: u16, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let (status, text) = http(port, method, &format!("/v1/streams{path}"), body.as_bytes());
-    (status, serde_json::from_str(&text).expect("JSON"))
+    call_json(port, method, &format!("/v1/streams{path}"), body)
 }
 
 fn events(values: &[&str]) -> Value {
@@ -20,23 +17,13 @@ fn events(values: &[&str]) -> Value {
 /// Runs `holdfast stream` with these words.
 fn run(trio: &Cluster, words: &str) -> Output {
     let words: Vec<_> = ["stream"].into_iter().chain(words.split(' ')).collect();
-    let args = trio.args(&[&words[..], &["--timeout", "60"]].concat());
-    holdfast(&args.iter().map(String::as_str).collect::<Vec<_>>())
+    trio.run(&[&words[..], &["--timeout", "60"]].concat())
 }
 
 pub(crate) fn said(trio: &Cluster, words: &str) -> String {
     let output = run(trio, words);
     assert!(output.status.success(), "{words}: {}", stderr(&output));
     stdout(&output)
-}
-
-pub(crate) fn founded(dir: &std::path::Path, more: &[&str]) -> Cluster {
-    let mut trio = Cluster::over(dir);
-    for node in 0..3 {
-        trio.start(node, binary(), &[&["--cluster-state", "new"], more].concat());
-    }
-    trio.all_ready();
-    trio
 }
 
 pub(crate) fn group(trio: &Cluster, node: u16) -> Option<Value> {
@@ -47,7 +34,7 @@ pub(crate) fn group(trio: &Cluster, node: u16) -> Option<Value> {
 fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
     let dir = tempfile::tempdir().expect("a directory");
     let small = ["--snapshot-entries", "8", "--kept-entries", "8", "--segment-bytes", "65536"];
-    let mut trio = founded(dir.path(), &small);
+    let mut trio = Cluster::of_three(dir.path(), &small);
     assert_eq!(said(&trio, "list"), "no streams\n");
     assert_eq!(group(&trio, 0), None, "there is no group before the first stream");
     said(&trio, "create orders");
@@ -86,7 +73,7 @@ fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
 #[test]
 fn retention_reaches_every_replica_and_readers_see_the_missed_count() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create clicks --retention-size 2");
     said(&trio, "ack clicks slow 0");
     said(&trio, "append clicks a b c d");
@@ -119,12 +106,7 @@ fn retention_reaches_every_replica_and_readers_see_the_missed_count() {
 #[test]
 fn streams_wait_for_the_last_older_member() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        let older: &[&str] = if node == 2 { &["--upgrade-entry-types", "1019"] } else { &[] };
-        trio.start(node, binary(), &[&["--cluster-state", "new"][..], older].concat());
-    }
-    trio.all_ready();
+    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1019"]);
     eventually("it is named", || {
         (call(trio.port, "PUT", "/orders", &json!({})).1["older_member"] == "n3").then_some(())
     });
@@ -137,12 +119,7 @@ fn streams_wait_for_the_last_older_member() {
 #[test]
 fn acknowledged_events_are_deleted_once_every_member_supports_that() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (mut trio, older) = (Cluster::over(dir.path()), ["--upgrade-entry-types", "1023"]);
-    for node in 0..3 {
-        let older = if node == 2 { &older[..] } else { &[] };
-        trio.start(node, binary(), &[&["--cluster-state", "new"][..], older].concat());
-    }
-    trio.all_ready();
+    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1023"]);
     said(&trio, "create jobs");
     let rejected = call(trio.port, "PATCH", "/jobs", &json!({ "delete_acknowledged": true })).1;
     assert_eq!(rejected["older_member"], "n3", "{rejected}");
@@ -166,8 +143,7 @@ fn acknowledged_events_are_deleted_once_every_member_supports_that() {
 
 #[test]
 fn invalid_requests_are_rejected_and_min_ack_is_enforced() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let call = |method: &str, path: &str, body: &Value| call(dev.http, method, path, body);
     assert_eq!(call("POST", "/s/events", &events(&["a"])).1["code"], "stream_not_found");
     assert_eq!(call("PUT", "/s", &json!({})).0, 201);
@@ -204,12 +180,11 @@ fn invalid_requests_are_rejected_and_min_ack_is_enforced() {
 #[test]
 fn streams_stay_available_while_three_nodes_shrink_to_one() {
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = founded(dir.path(), &[]);
+    let trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
     said(&trio, "append orders a");
     for name in ["n3", "n2"] {
-        let args = trio.args(&["cluster", "leave", name, "--timeout", "60", "--json"]);
-        json_of(&args.iter().map(String::as_str).collect::<Vec<_>>());
+        trio.json(&["cluster", "leave", name, "--timeout", "60", "--json"]);
     }
     eventually("both have ended", || (1..3).all(|n| !listens(trio.port + n)).then_some(()));
     said(&trio, "append orders b --expect 1");
@@ -219,7 +194,7 @@ fn streams_stay_available_while_three_nodes_shrink_to_one() {
 #[test]
 fn a_broken_streams_group_is_reported_and_can_be_abandoned() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = founded(dir.path(), &[]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let created = |trio: &Cluster| {
         let said: Value = serde_json::from_str(&said(trio, "create s --json")).expect("JSON");
         said["incarnation"].as_u64().expect("a number")

@@ -2,7 +2,7 @@
 //! late.
 
 use crate::common;
-use crate::common::{Process, binary, free_ports, http, kill, wait_ready};
+use crate::common::{Process, binary, free_ports, http, kill, serve_among, wait_ready};
 use rustix::process::Signal;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::linux::net::SocketAddrExt;
@@ -99,17 +99,13 @@ fn a_node_waits_for_its_own_name() {
     let port = free_ports(1);
     // An invalid name causes no DNS query.
     let name = "n".repeat(64);
-    let mut command = binary();
-    command.args(["serve", "--name", "n1", "--http-addr", &format!("127.0.0.1:{port}")]);
-    command.args(["--initial-members", &format!("n1={name}:7700")]);
-    command.arg("--data-dir").arg(dir.path().join("n1"));
-    let mut node = Process::start(command);
+    let members = format!("n1={name}:7700");
+    let mut node = Process::start(serve_among("n1", &members, port, &dir.path().join("n1"), &[]));
     let line = node.wait_for_line("whom it waits for", |line| line.contains(&name));
     for word in ["peer_addr", "0.0.0.0:7700", "Trying again"] {
         assert!(line.contains(word), "{word}: {line}");
     }
     assert!(node.child.try_wait().expect("a child").is_none(), "it goes on waiting");
-    kill(node.pid(), Signal::TERM);
-    assert_eq!(node.ended(), Some(0), "{}", node.text());
+    node.stop();
     assert!(!dir.path().join("n1").exists(), "nothing was touched");
 }

@@ -1,6 +1,8 @@
 //! A TTL ends on time whatever happens to leaders, and neither an outage nor a full disk ends it early.
 
-use crate::common::{Cluster, binary, eventually, http, kill, metric, single, single_after};
+use crate::common::{
+    Cluster, SMALL_DISK, eventually, http, kill, metric, single, single_after, until_ok,
+};
 use crate::etcd::lines;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -9,23 +11,15 @@ use std::time::{Duration, Instant};
 #[test]
 fn a_key_expires_on_an_idle_cluster_whose_leader_keeps_changing_and_never_early() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new"]);
-    }
-    trio.all_ready();
+    let trio = Cluster::of_three(dir.path(), &[]);
     let before = Instant::now();
-    eventually("the key is written", || {
-        (http(trio.port, "PUT", "/v1/kv/k?ttl_ms=3000", b"v").0 == 200).then_some(())
-    });
+    until_ok("the key is written", trio.port, "PUT", "/v1/kv/k?ttl_ms=3000", b"v");
     let mut leader = 0;
     // No leader lasts for the whole TTL, so the key would live forever if each one restarted it.
     eventually("the key expires", || {
         std::thread::sleep(Duration::from_millis(500));
         leader = leader % 3 + 1;
-        let mut transfer = binary();
-        transfer.args(trio.args(&["cluster", "transfer", &format!("n{leader}")]));
-        transfer.output().expect("it runs");
+        trio.run(&["cluster", "transfer", &format!("n{leader}")]);
         (http(trio.port, "GET", "/v1/kv/k?level=linearizable", b"").0 == 404).then_some(())
     });
     assert!(before.elapsed() >= Duration::from_secs(3), "it expired early");
@@ -35,19 +29,12 @@ fn a_key_expires_on_an_idle_cluster_whose_leader_keeps_changing_and_never_early(
 #[test]
 fn time_without_a_quorum_does_not_count_against_a_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::over(dir.path());
-    for node in 0..3 {
-        trio.start(node, binary(), &["--cluster-state", "new", "--election-min-ms", "4000"]);
-    }
-    trio.all_ready();
+    let trio = Cluster::of_three(dir.path(), &["--election-min-ms", "4000"]);
     let port = trio.port;
-    let write = |path: &str| {
-        eventually("a write", || (http(port, "PUT", path, b"v").0 == 200).then_some(()));
-    };
+    let write = |path: &str| until_ok("a write", port, "PUT", path, b"v");
     for leader in ["n1", "n2"] {
         eventually("the transfer", || {
-            let output = binary().args(trio.args(&["cluster", "transfer", leader])).output();
-            output.expect("it runs").status.success().then_some(())
+            trio.run(&["cluster", "transfer", leader]).status.success().then_some(())
         });
         let before = Instant::now();
         write("/v1/kv/k?ttl_ms=600000");
@@ -85,8 +72,7 @@ fn an_idle_leader_records_log_time_while_a_key_has_a_ttl() {
 #[test]
 fn a_broker_renews_its_lease_on_a_full_disk() {
     let dir = tempfile::tempdir().expect("a directory");
-    let limited = "trap '' XFSZ; ulimit -f 4096; ";
-    let (node, port) = single_after(limited, dir.path(), &["--segment-bytes", "262144"]);
+    let (node, port) = single_after(SMALL_DISK, dir.path(), &["--segment-bytes", "262144"]);
     let registration = br#"{"instance":"a","address":"b","lease_ms":600000}"#;
     let (status, lease) = http(port, "PUT", "/v1/brokers/n1", registration);
     assert_eq!(status, 201, "{lease}");

@@ -1,8 +1,8 @@
 //! TLS between real processes: certificate rotation, rejected certificates and migration to TLS.
 
 use crate::common::{
-    Dev, PATIENCE, Process, binary, eventually, holdfast, http, kill, metric, single_command,
-    stderr, wait_for_log,
+    Dev, PATIENCE, Process, binary, eventually, holdfast, http, kill, metric, send_raw,
+    single_command, stderr, wait_for_log,
 };
 use holdfast_client::tls::{Files, Tls, provider};
 use holdfast_client::{Client, Options};
@@ -10,8 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -96,13 +95,6 @@ fn reload(dev: &Dev, dir: &Path) {
     });
 }
 
-fn healthy(dev: &Dev) {
-    eventually("all are healthy", || {
-        let status = dev.status();
-        status["members"].as_array()?.iter().all(|member| member["healthy"] == true).then_some(())
-    });
-}
-
 /// Writes without a pause until it is told to stop; the last number counts calls that failed.
 async fn load(client: Client, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> Vec<String> {
     let mut failed = Vec::new();
@@ -120,8 +112,7 @@ async fn load(client: Client, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> Ve
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_and_authorities_rotate_under_load() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &["--tls"]);
+    let (dir, dev) = Dev::temporary(3, &["--tls"]);
     let tls = dir.path().join("tls");
     let files = Files { ca: Some(tls.join("ca.crt")), ..Files::default() };
     let endpoints = (0..3).map(|node| dev.url(node));
@@ -137,13 +128,13 @@ async fn certificates_and_authorities_rotate_under_load() {
     // Trust both CAs, rotate the certificates, and then remove the old CA.
     write(&tls.join("ca.crt"), &format!("{old}{}", new.pem));
     reload(&dev, dir.path());
-    healthy(&dev);
+    dev.wait_healthy();
     (1..=3).for_each(|n| issue(&format!("n{n}")));
     reload(&dev, dir.path());
-    healthy(&dev);
+    dev.wait_healthy();
     write(&tls.join("ca.crt"), &new.pem);
     reload(&dev, dir.path());
-    healthy(&dev);
+    dev.wait_healthy();
     let before = done.load(Ordering::Relaxed);
     eventually("the load goes on", || (done.load(Ordering::Relaxed) > before + 10).then_some(()));
     stop.store(true, Ordering::Relaxed);
@@ -153,11 +144,9 @@ async fn certificates_and_authorities_rotate_under_load() {
     // A restart checks new peer connections in both directions.
     let (_, pid, at) = dev.leader();
     kill(pid, Signal::TERM);
-    let line = dev.process.wait_for_line("how to start it again", |line| {
-        line.contains("holdfast serve --config ") && line.contains(&format!("n{}", at + 1))
-    });
+    let line = dev.restart_line(&format!("n{}", at + 1));
     let _again = crate::common::restart(&line);
-    healthy(&dev);
+    dev.wait_healthy();
     dev.stop();
 }
 
@@ -252,8 +241,7 @@ async fn a_tls_and_plain_text_mismatch_is_reported() {
     assert!(body.contains("tls_required") && body.contains("https://"), "{body}");
     node.wait_for_line("it is logged", |line| line.contains("it speaks no TLS: use https://"));
     // A partial request does not keep a connection slot.
-    let mut half = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
-    half.write_all(b"GET / HT").expect("sent");
+    let mut half = send_raw(port, b"GET / HT");
     half.set_read_timeout(Some(PATIENCE)).expect("a time");
     let closed = half.read(&mut [0; 1]);
     let is_late = |e: &std::io::Error| e.kind() == std::io::ErrorKind::WouldBlock;
@@ -281,8 +269,7 @@ async fn a_tls_and_plain_text_mismatch_is_reported() {
     let (_, said) = outcome(&["status", "--endpoint", &url]);
     assert!(said.contains("speaks no TLS there: use http://"), "{said}");
     // The head of a handshake record.
-    let mut stream = TcpStream::connect(("127.0.0.1", dev.http)).expect("it listens");
-    stream.write_all(&[22, 3, 1, 0, 200]).expect("sent");
+    let mut stream = send_raw(dev.http, &[22, 3, 1, 0, 200]);
     let mut answer = String::new();
     stream.shutdown(std::net::Shutdown::Write).expect("open");
     stream.read_to_string(&mut answer).expect("an answer");

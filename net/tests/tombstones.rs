@@ -1,14 +1,13 @@
 //! Tombstone collection on real processes.
 
-use crate::common::{Cluster, binary, eventually};
+use crate::common::{Cluster, binary, call_json, eventually};
 use serde_json::{Value, json};
 use std::fs;
 
 /// The verdict, or the reason why there is none.
 fn confirm(trio: &Cluster, kind: &str, name: &str, incarnation: &Value) -> Value {
-    let asked = json!({ "kind": kind, "name": name, "incarnation": incarnation }).to_string();
-    let (_, said) = crate::common::http(trio.port, "POST", "/v1/confirm", asked.as_bytes());
-    let said: Value = serde_json::from_str(&said).expect("JSON");
+    let asked = json!({ "kind": kind, "name": name, "incarnation": incarnation });
+    let (_, said) = call_json(trio.port, "POST", "/v1/confirm", &asked);
     said.get("reason").unwrap_or(&said["verdict"]).clone()
 }
 

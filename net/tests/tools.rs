@@ -2,34 +2,15 @@
 
 use crate::common;
 use crate::common::{
-    Dev, eventually, holdfast, http, killed, listens, restart, stderr, stdout, wait_for_key,
+    Dev, contents, damage_entries, damage_headers, eventually, flip, holdfast, http, killed,
+    local_status, log_dump, put_keys, restart, stderr, stdout, wait_for_key,
 };
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Entries, Entry, HardState, LogId, MemberId, Seq};
 use holdfast_log::{DataDir, HomeOptions, LogOptions, RealDisk};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::path::Path;
-
-/// Every file of a directory, by path.
-fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    let mut dirs = vec![dir.to_path_buf()];
-    while let Some(dir) = dirs.pop() {
-        for entry in std::fs::read_dir(&dir).expect("a directory") {
-            let path = entry.expect("it stays").path();
-            match path.is_dir() {
-                true => dirs.push(path),
-                false => {
-                    let bytes = std::fs::read(&path).expect("a file");
-                    found.insert(path.display().to_string(), bytes);
-                }
-            }
-        }
-    }
-    found
-}
 
 fn diff(a: &Path, b: &Path) -> (Option<i32>, Value) {
     let (a, b) = (a.to_str().expect("UTF-8"), b.to_str().expect("UTF-8"));
@@ -68,11 +49,8 @@ fn part(one: &Path, two: &Path) -> LogId {
 
 #[test]
 fn two_members_are_compared_while_running_and_after_diverging() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &["--segment-bytes", "65536"]);
-    for i in 0..20 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), b"v").0, 200);
-    }
+    let (dir, dev) = Dev::temporary(3, &["--segment-bytes", "65536"]);
+    put_keys(dev.http, 20, b"v");
     wait_for_key(&dev, "k19");
     let (one, two) = (dir.path().join("n1"), dir.path().join("n2"));
     let (code, found) = diff(&one, &two);
@@ -82,9 +60,9 @@ fn two_members_are_compared_while_running_and_after_diverging() {
     assert_ne!(found["a"]["member"], found["b"]["member"]);
     dev.stop();
 
-    let whole = (files(&one), files(&two));
+    let whole = (contents(&one), contents(&two));
     assert_eq!(diff(&one, &two).0, Some(0));
-    assert!(whole == (files(&one), files(&two)), "not a byte has changed");
+    assert!(whole == (contents(&one), contents(&two)), "not a byte has changed");
     let dump = stdout(&holdfast(&["log", "dump", one.to_str().expect("UTF-8"), "--json"]));
     let last = dump.lines().last().expect("a summary");
     let summary: Value = serde_json::from_str(last).expect("JSON");
@@ -115,15 +93,6 @@ fn two_members_are_compared_while_running_and_after_diverging() {
     assert_eq!(none.status.code(), Some(3));
 }
 
-/// The lines of `log dump --json` with these arguments, the summary last, and the exit status.
-fn dump(dir: &Path, more: &[&str]) -> (Option<i32>, Vec<Value>) {
-    let dir = dir.to_str().expect("UTF-8");
-    let output = holdfast(&[&["log", "dump", dir, "--json"], more].concat());
-    let text = stdout(&output);
-    let line = |l: &str| serde_json::from_str(l).unwrap_or_else(|e| panic!("{e}: {l}"));
-    (output.status.code(), text.lines().map(line).collect())
-}
-
 /// Checks `log dump` on a stopped node with the given number of records.
 fn a_dump_chooses_and_hides_no_damage(dir: &Path, all: u64) {
     let range = ["--from", "5", "--to", "7"];
@@ -131,13 +100,13 @@ fn a_dump_chooses_and_hides_no_damage(dir: &Path, all: u64) {
         let records = told.iter().filter(|r| r["kind"] == "entry");
         records.map(|r| r["index"].as_u64().expect("an index")).collect()
     };
-    let (code, some) = dump(dir, &[&range[..], &["--kind", "entry"]].concat());
+    let (code, some) = log_dump(dir, &[&range[..], &["--kind", "entry"]].concat());
     assert_eq!((code, indexes(&some)), (Some(0), vec![5, 6, 7]));
     let summary = some.last().expect("a summary");
     assert_eq!((some.len(), summary["records"].as_u64()), (4, Some(3)));
     assert_eq!(summary["passed_over"].as_u64(), Some(all - 3), "{summary}");
 
-    let (_, commands) = dump(dir, &["--kind", "command,configuration"]);
+    let (_, commands) = log_dump(dir, &["--kind", "command,configuration"]);
     let put = |r: &&Value| r["entry"]["command"] == "kv_put" && r["entry"]["key"] == "k13";
     let put: Vec<_> = commands.iter().filter(put).collect();
     assert!(put.len() == 1 && put[0]["entry"]["value"] == "v", "{put:?}");
@@ -149,23 +118,23 @@ fn a_dump_chooses_and_hides_no_damage(dir: &Path, all: u64) {
 
     let copy = tempfile::tempdir().expect("a directory");
     std::fs::create_dir(copy.path().join("log")).expect("made");
-    for (path, bytes) in files(&dir.join("log")) {
-        let name = Path::new(&path).file_name().expect("a name");
+    for (path, bytes) in contents(&dir.join("log")) {
+        let name = path.file_name().expect("a name");
         std::fs::write(copy.path().join("log").join(name), bytes).expect("written");
     }
     let six = some.iter().find(|r| r["index"] == 6).expect("entry 6");
     let offset = six["offset"].as_u64().zip(six["len"].as_u64()).expect("a place");
     let file = copy.path().join(six["file"].as_str().expect("a file"));
-    flip(&file, usize::try_from(offset.0 + offset.1 - 9).expect("small"));
-    let (code, told) = dump(copy.path(), &[&range[..], &["--kind", "blank"]].concat());
+    flip(&file, &[offset.0 + offset.1 - 9]);
+    let (code, told) = log_dump(copy.path(), &[&range[..], &["--kind", "blank"]].concat());
     assert_eq!((code, indexes(&told)), (Some(1), vec![]));
     assert!(told[0]["kind"] == "none" && told[0]["offset"] == six["offset"], "{told:?}");
     let missing = |told: &[Value]| told.last().expect("a summary")["missing_here"].clone();
     assert_eq!(missing(&told), serde_json::json!([[6, 6]]));
-    let (code, told) = dump(copy.path(), &["--from", "7"]);
+    let (code, told) = log_dump(copy.path(), &["--from", "7"]);
     assert_eq!((code, missing(&told)), (Some(1), serde_json::json!([])), "it lies elsewhere");
     for wrong in [["--kind", "batch"], ["--from", "8"], ["--kind", "what"]] {
-        assert_eq!(dump(dir, &[&range[2..], &wrong].concat()).0, Some(2), "{wrong:?}");
+        assert_eq!(log_dump(dir, &[&range[2..], &wrong].concat()).0, Some(2), "{wrong:?}");
     }
 }
 
@@ -178,43 +147,10 @@ fn explain(dir: &Path, more: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), told)
 }
 
-fn flip(path: &Path, offset: usize) {
-    let mut bytes = std::fs::read(path).expect("a file");
-    bytes[offset] ^= 0x40;
-    std::fs::write(path, bytes).expect("written");
-}
-
-/// Corrupts every third entry that holds a key.
-fn damage_entries(data: &Path) {
-    let dump = stdout(&holdfast(&["log", "dump", data.to_str().expect("UTF-8"), "--json"]));
-    let records = dump.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let entries = records.filter(|r| r["kind"] == "entry" && r["len"].as_u64() > Some(100));
-    for entry in entries.step_by(3) {
-        let file = data.join(entry["file"].as_str().expect("a file"));
-        let offset = entry["offset"].as_u64().expect("an offset");
-        flip(&file, usize::try_from(offset).expect("small") + 70);
-    }
-}
-
-/// Corrupts both headers of the newest segment.
-fn damage_headers(data: &Path) {
-    let log = std::fs::read_dir(data.join("log")).expect("a log");
-    let paths = log.map(|entry| entry.expect("it stays").path());
-    let segment = |path: &std::path::PathBuf| {
-        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('0'))
-    };
-    let newest = paths.filter(segment).max().expect("a segment");
-    flip(&newest, 48);
-    flip(&newest, 4096 + 48);
-}
-
 #[test]
 fn the_startup_plan_is_shown_for_a_live_node_and_matches_the_restart() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &["--segment-bytes", "65536"]);
-    for i in 0..30 {
-        assert_eq!(http(dev.http, "PUT", &format!("/v1/kv/k{i}"), &[b'v'; 100]).0, 200);
-    }
+    let (dir, dev) = Dev::temporary(3, &["--segment-bytes", "65536"]);
+    put_keys(dev.http, 30, &[b'v'; 100]);
     wait_for_key(&dev, "k29");
     // Two watermarks after the last write mark it as durable.
     std::thread::sleep(std::time::Duration::from_millis(1500));
@@ -228,10 +164,10 @@ fn the_startup_plan_is_shown_for_a_live_node_and_matches_the_restart() {
     std::fs::write(data[0].join("store/meta.redb"), vec![7; 5000]).expect("written");
     damage_entries(&data[1]);
     damage_headers(&data[2]);
-    let before = files(dir.path());
+    let before = contents(dir.path());
     let told: Vec<_> = data.iter().map(|dir| explain(dir, &[])).collect();
     let text = holdfast(&["explain-restart", data[1].to_str().expect("UTF-8")]);
-    assert!(files(dir.path()) == before, "not a byte has changed");
+    assert!(contents(dir.path()) == before, "not a byte has changed");
     assert!(stdout(&text).contains("on disk it would change"), "{}", stdout(&text));
     assert!(told.iter().all(|(_, told)| told["live"] == false));
     let codes: Vec<_> = told.iter().map(|(code, _)| *code).collect();
@@ -246,10 +182,7 @@ fn the_startup_plan_is_shown_for_a_live_node_and_matches_the_restart() {
         let text = told["plan"]["text"].as_str().expect("words");
         process.wait_for_line("the plan that was told", |line| line.contains(text));
         let status = eventually("it answers", || {
-            let port = dev.http + n;
-            let (_, body) =
-                listens(port).then(|| http(port, "GET", "/v1/status?scope=local", b""))?;
-            serde_json::from_str::<Value>(&body).ok().filter(|status| !status["last"].is_null())
+            local_status(dev.http + n).filter(|status| !status["last"].is_null())
         });
         assert_eq!(status["held"], told["replica"]["held"], "{status}");
         assert_eq!(status["damaged"], told["replica"]["damaged"], "{status}");
@@ -270,8 +203,7 @@ fn on_a_full_device(args: &[&str], stderr_too: bool) -> Option<i32> {
 
 #[test]
 fn a_command_fails_if_it_cannot_write_its_output() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/k", b"v").0, 200);
     let (data, url) = (dir.path().join("n1"), dev.url(0));
     let (data, url) = (data.to_str().expect("UTF-8"), url.as_str());
@@ -313,8 +245,7 @@ fn dev_rejects_an_invalid_setting_before_writing_anything() {
 
 #[test]
 fn the_startup_plan_reports_why_a_start_would_fail() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (dir, dev) = Dev::temporary(1, &[]);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/k", b"v").0, 200);
     dev.stop();
     let data = dir.path().join("n1");
@@ -331,5 +262,5 @@ fn the_startup_plan_reports_why_a_start_would_fail() {
     let empty = tempfile::tempdir().expect("a directory");
     let (code, told) = explain(empty.path(), &[]);
     assert!(code == Some(0) && told["end"] == "waits", "{told}");
-    assert!(files(empty.path()).is_empty(), "nothing was made");
+    assert!(contents(empty.path()).is_empty(), "nothing was made");
 }

@@ -1,30 +1,19 @@
 //! Altering topics through the command line and HTTP, on real processes.
 
 use crate::common::{
-    Dev, PATIENCE, binary, eventually, holdfast, http, http_with, kill, stderr, stdout,
+    Dev, PATIENCE, binary, eventually, get_json, holdfast, http, http_json, kill, parse_json,
+    send_raw, stderr, stdout, wait_for_owner,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::{Output, Stdio};
-
-fn json(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_else(|e| panic!("{e}: {text}"))
-}
-
-/// Status, entity tag and body of a request with these headers.
-fn tagged(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> (u16, Value) {
-    let (status, text) = http_with(port, method, path, headers, body.as_bytes());
-    (status, json(&text))
-}
 
 /// The topic events that a watch delivers from the start up to `last`.
 fn watched(port: u16, last: &str) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    let mut stream =
+        send_raw(port, b"GET /v1/watch?from=1&only=topics HTTP/1.1\r\nhost: x\r\n\r\n");
     stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
-    let head = "GET /v1/watch?from=1&only=topics HTTP/1.1\r\nhost: x\r\n\r\n";
-    stream.write_all(head.as_bytes()).expect("the node reads");
     let (mut text, mut part) = (String::new(), [0; 4096]);
     while !text.contains(last) {
         let length = stream.read(&mut part).expect("the node goes on");
@@ -36,8 +25,7 @@ fn watched(port: u16, last: &str) -> String {
 
 #[test]
 fn a_topic_grows_through_a_follower_while_its_leader_is_killed_and_every_partition_has_an_owner() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "2", "--json"]);
     let (_, pid, leader) = dev.leader();
     let follower = (leader + 1) % 3;
@@ -63,7 +51,7 @@ fn a_topic_grows_through_a_follower_while_its_leader_is_killed_and_every_partiti
     assert_eq!(altered["name"], "orders");
     assert!(crate::common::metric(dev.http + follower, "holdfast_store_bytes") >= 4096);
     let topic = eventually("all partitions have owners", || {
-        let topic = json(&http(dev.http + follower, "GET", "/v1/topics/orders", b"").1);
+        let topic = get_json(dev.http + follower, "/v1/topics/orders");
         (topic["owners"].as_array()?.len() == 7).then_some(topic)
     });
     assert_eq!((&topic["version"], &topic["partitions"]), (&altered["version"], &7.into()));
@@ -83,13 +71,13 @@ fn a_topic_grows_through_a_follower_while_its_leader_is_killed_and_every_partiti
 
 #[test]
 fn a_topic_is_altered_only_if_its_etag_matches() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let ask = |method: &str, headers: &[&str], body: &str| {
-        tagged(port, method, "/v1/topics/a", headers, body)
+        http_json(port, method, "/v1/topics/a", headers, body)
     };
-    let created = json(&http(port, "POST", "/v1/topics", br#"{"name":"a","partitions":1}"#).1);
+    let created =
+        parse_json(&http(port, "POST", "/v1/topics", br#"{"name":"a","partitions":1}"#).1);
     let incarnation = created["incarnation"].as_u64().expect("a number");
     let first = format!("If-Match: \"{incarnation}\"");
     let (status, altered) = ask("PATCH", &[&first], r#"{"partitions": 2}"#);
@@ -150,8 +138,7 @@ fn fed(dev: &Dev, args: &[&str], input: &str) -> Output {
 
 #[test]
 fn schemas_are_versioned_in_order_and_validate_documents() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let whole = br#"{"name": "orders", "partitions": 1, "schema": {"type": "object"}}"#;
     let half = br#"{"name": "half", "partitions": 1, "schema": {"type": "thing"}}"#;
     assert_eq!(http(dev.http, "POST", "/v1/topics", whole).0, 201);
@@ -166,7 +153,7 @@ fn schemas_are_versioned_in_order_and_validate_documents() {
             let text = json!({ "const": n }).to_string();
             let (status, body) = http(dev.http + n % 3, "POST", path, text.as_bytes());
             assert_eq!(status, 201, "{body}");
-            json(&body)["schema"].as_u64().expect("a number")
+            parse_json(&body)["schema"].as_u64().expect("a number")
         };
         let writers: Vec<_> = (0..8).map(|n| scope.spawn(move || add(n))).collect();
         writers.into_iter().map(|writer| writer.join().expect("added")).collect()
@@ -183,7 +170,7 @@ fn schemas_are_versioned_in_order_and_validate_documents() {
 
     assert!(fed(&dev, &["schema", "check", "orders"], "{\"id\": 1}").status.success());
     let misfit = fed(&dev, &["schema", "check", "orders", "-", "--json"], "{\"name\": 1}");
-    let said = json(&stdout(&misfit));
+    let said = parse_json(&stdout(&misfit));
     assert_eq!((misfit.status.code(), &said["fits"]), (Some(1), &false.into()), "{said}");
     assert!(said["why"].as_str().is_some_and(|why| why.contains("id")), "{said}");
     assert!(fed(&dev, &["schema", "check", "orders", "--schema", "1"], "{}").status.success());
@@ -227,19 +214,16 @@ const REFUSED: [(&str, &str, &str); 8] = [
 
 #[test]
 fn an_owners_retry_is_deduplicated_and_other_users_cannot_see_the_topic() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (dir, dev) = Dev::temporary(3, &[]);
     let data = dir.path().join("n1");
-    eventually("the node has opened the way in", || {
-        data.join("access.json").exists().then_some(())
-    });
+    wait_for_owner(&data);
     let data = data.to_str().expect("UTF-8");
     let (_, _, leader) = dev.leader();
     let admin = user(data, "admin", &["--admin"]);
     let (alice, bob) = (user(data, "alice", &[]), user(data, "bob", &[]));
     let ask = |node: u16, who: &str, key: &str, method: &str, path: &str, body: &str| {
         let key = format!("Idempotency-Key: {key}");
-        let asked = || tagged(dev.http + (leader + node) % 3, method, path, &[who, &key], body);
+        let asked = || http_json(dev.http + (leader + node) % 3, method, path, &[who, &key], body);
         // A node that has not applied the new user does not know the token.
         eventually("the token is known", || Some(asked()).filter(|(status, _)| *status != 401))
     };
@@ -295,14 +279,12 @@ fn an_owners_retry_is_deduplicated_and_other_users_cannot_see_the_topic() {
 fn a_creation_reveals_no_users_and_its_retry_outlives_the_owner() {
     let dir = tempfile::tempdir().expect("a directory");
     let (dev, data) = (Dev::start(dir.path(), 1, &[]), dir.path().join("n1"));
-    eventually("the node has written its access file", || {
-        data.join("access.json").exists().then_some(())
-    });
+    wait_for_owner(&data);
     let data = data.to_str().expect("UTF-8");
     let (admin, bob) = (user(data, "admin", &["--admin"]), user(data, "bob", &[]));
     let create = |who: &str, field: &str| {
         let body = format!(r#"{{"name": "a", "partitions": 1, {field}}}"#);
-        tagged(dev.http, "POST", "/v1/topics", &[who, "Idempotency-Key: k"], &body)
+        http_json(dev.http, "POST", "/v1/topics", &[who, "Idempotency-Key: k"], &body)
     };
     let owned = r#""owner": "bob""#;
     for field in [owned, r#""owner": "nobody""#, r#""schema": {"type": "thing"}"#] {
@@ -310,7 +292,7 @@ fn a_creation_reveals_no_users_and_its_retry_outlives_the_owner() {
     }
     let created = create(&admin, owned);
     assert_eq!(created.0, 201, "{}", created.1);
-    assert_eq!(tagged(dev.http, "DELETE", "/v1/users/bob", &[&admin], "").0, 200);
+    assert_eq!(http_json(dev.http, "DELETE", "/v1/users/bob", &[&admin], "").0, 200);
     assert_eq!(create(&admin, owned), created);
     dev.stop();
 }

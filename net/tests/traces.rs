@@ -1,7 +1,7 @@
 //! Trace export to an OpenTelemetry collector.
 
 use crate::common::{
-    Process, binary, eventually, free_ports, http, http_with, kill, single, single_command,
+    Process, binary, eventually, free_ports, http, http_with, single, single_command,
 };
 use crate::etcd_client::Grpc;
 use holdfast_client::{Client, Level};
@@ -9,7 +9,6 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
-use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -150,8 +149,7 @@ fn traced_with(variables: &[(&str, &str)], flags: &[&str]) -> (Vec<Span>, String
         assert_eq!(http_with(port, "GET", "/v1/status", headers, b"").0, 200);
     }
     // A node flushes its spans when it stops.
-    kill(node.pid(), Signal::TERM);
-    assert_eq!(node.ended(), Some(0));
+    node.stop();
     let mut spans = spans.lock().expect("unpoisoned").clone();
     spans.retain(|span| span.name == "GET /v1/status");
     (spans, node.text())

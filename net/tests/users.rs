@@ -1,44 +1,13 @@
 //! Managing users, roles and tokens from the command line.
 
-use crate::common::{Dev, binary, eventually, http, stderr, stdout};
+use crate::common::{
+    Dev, PASSWORD, done, eventually, fed, http, is_stored, stderr, stdout, wait_for_owner,
+};
 use serde_json::Value;
-use std::io::Write;
 use std::path::Path;
-use std::process::{Output, Stdio};
-
-/// Runs the binary with this on its standard input, and a home of its own.
-pub(crate) fn fed(home: &Path, args: &[&str], input: &str) -> Output {
-    let mut command = binary();
-    command.args(args).env("XDG_CONFIG_HOME", home).stdin(Stdio::piped());
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut child = child.expect("the binary runs");
-    // A command that needs no input may have ended by now.
-    drop(child.stdin.take().expect("piped").write_all(input.as_bytes()));
-    child.wait_with_output().expect("it ends")
-}
-
-pub(crate) fn done(output: &Output) -> String {
-    assert!(output.status.success(), "{}{}", stdout(output), stderr(output));
-    stdout(output).trim().to_owned()
-}
-
-/// True if a file below `dir` contains `text`.
-fn contains(dir: &Path, text: &str) -> bool {
-    std::fs::read_dir(dir).expect("a directory").any(|entry| {
-        let path = entry.expect("it stays").path();
-        match path.is_dir() {
-            true => contains(&path, text),
-            false => {
-                let bytes = std::fs::read(&path).expect("a file");
-                bytes.windows(text.len()).any(|window| window == text.as_bytes())
-            }
-        }
-    })
-}
 
 #[test]
 fn creating_the_first_administrator_locally_enables_authentication() {
-    const PASSWORD: &str = "correct horse battery";
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(&dir.path().join("dev"), 1, &["--segment-bytes", "65536"]);
     let (home, data) = (dir.path().join("home"), dir.path().join("dev").join("n1"));
@@ -48,9 +17,7 @@ fn creating_the_first_administrator_locally_enables_authentication() {
     let refused = http(dev.http, "PUT", "/v1/users/eve", b"{\"administrator\":true}");
     assert_eq!(refused.0, 401, "{}", refused.1);
 
-    eventually("the node has opened the way in", || {
-        Path::new(&data).join("access.json").exists().then_some(())
-    });
+    wait_for_owner(Path::new(&data));
     done(&run(&["user", "add", "alice", "--admin", "--data-dir", &data], PASSWORD));
     assert_eq!(http(dev.http, "GET", "/v1/kv/a", b"").0, 401);
     assert_eq!(http(dev.http, "GET", "/readyz", b"").0, 200);
@@ -96,7 +63,7 @@ fn creating_the_first_administrator_locally_enables_authentication() {
     }
     dev.stop();
     for secret in [PASSWORD, "another horse", &token] {
-        assert!(!contains(&dir.path().join("dev"), secret), "{secret} is on the disk of a node");
+        assert!(!is_stored(&dir.path().join("dev"), secret), "{secret} is on the disk of a node");
     }
 }
 
@@ -105,7 +72,7 @@ fn data_dir_is_enough_to_create_the_first_administrator_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(&dir.path().join("dev"), 1, &["--tls"]);
     let data = dir.path().join("dev").join("n1");
-    eventually("access.json is written", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(&data);
     let args = ["user", "add", "alice", "--admin", "--data-dir", data.to_str().expect("UTF-8")];
     done(&fed(&dir.path().join("home"), &args, "correct horse battery"));
     dev.stop();

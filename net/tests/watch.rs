@@ -1,7 +1,7 @@
 //! Watches deliver changes in order, without gaps or duplicates, despite node failures.
 
 use crate::common::{
-    Dev, Process, binary, eventually, http, http_with, kill, killed, restart, stderr,
+    Dev, Process, binary, eventually, http_with, kill, killed, restart, until_ok, wait_ready,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -28,8 +28,7 @@ fn puts(watch: &Process) -> Vec<(u64, String)> {
 }
 
 fn put(dev: &Dev, n: u32) {
-    let output = dev.run(&["kv", "put", "app/n", &n.to_string(), "--timeout", "60"]);
-    assert!(output.status.success(), "{}", stderr(&output));
+    dev.must(&["kv", "put", "app/n", &n.to_string(), "--timeout", "60"]);
 }
 
 /// Waits until `watch` has printed `count` puts, and asserts that they are consecutive.
@@ -43,8 +42,7 @@ fn complete(watch: &Process, count: u32) {
 
 #[test]
 fn a_watcher_receives_every_change_exactly_once() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     put(&dev, 0);
     let all = watch(&dev, &[0, 1, 2], &["app/", "--from", "1"]);
     let others: Vec<_> =
@@ -56,9 +54,7 @@ fn a_watcher_receives_every_change_exactly_once() {
     assert!(dev.run(&["kv", "put", "other", "x"]).status.success());
     kill(pid, Signal::KILL);
     (10..20).for_each(|n| put(&dev, n));
-    let line = dev.process.wait_for_line("the line that starts it again", |line| {
-        line.contains("holdfast serve --config ") && line.contains(&format!("n{}", leader + 1))
-    });
+    let line = dev.restart_line(&format!("n{}", leader + 1));
     let back = restart(&line);
     (20..25).for_each(|n| put(&dev, n));
     others.iter().chain([&all]).for_each(|watch| complete(watch, 25));
@@ -73,12 +69,11 @@ fn a_watcher_receives_every_change_exactly_once() {
 
 #[test]
 fn changes_survive_a_restart_until_the_log_is_compacted() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 1, &[]);
+    let (_dir, dev) = Dev::temporary(1, &[]);
     (0..3).for_each(|n| put(&dev, n));
     let lines = killed(&dev);
     let node = restart(&lines[0]);
-    eventually("it is back", || Some(()).filter(|()| http_ready(dev.http)));
+    wait_ready(dev.http);
     put(&dev, 3);
     complete(&watch(&dev, &[0], &["app/", "--from", "1"]), 4);
     // A marker gives the watch's start position. A reconnecting client resumes after its
@@ -92,8 +87,7 @@ fn changes_survive_a_restart_until_the_log_is_compacted() {
 
 #[test]
 fn kv_watch_moves_past_a_hung_node_even_with_a_short_timeout() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dev = Dev::start(dir.path(), 3, &[]);
+    let (_dir, dev) = Dev::temporary(3, &[]);
     let pid = dev.status()["members"][0]["pid"].as_u64().expect("a process id");
     let mut command = binary();
     command.args(dev.args(0, &["kv", "watch", "app/", "--json", "--from", "1", "--timeout", "9"]));
@@ -102,9 +96,7 @@ fn kv_watch_moves_past_a_hung_node_even_with_a_short_timeout() {
     complete(&before, 1);
     kill(pid, Signal::STOP);
     let after = watch(&dev, &[0, 1, 2], &["app/", "--from", "1"]);
-    eventually("the others accept a write", || {
-        (http(dev.http + 1, "PUT", "/v1/kv/app/other", b"1").0 == 200).then_some(())
-    });
+    until_ok("the others accept a write", dev.http + 1, "PUT", "/v1/kv/app/other", b"1");
     eventually("the watch reports the write or ends", || {
         let has_ended = before.child.try_wait().expect("a child").is_some();
         (has_ended || puts(&before).len() > 1).then_some(())
@@ -112,8 +104,4 @@ fn kv_watch_moves_past_a_hung_node_even_with_a_short_timeout() {
     after.wait_for_line("the write", |line| line.contains("app/other"));
     kill(pid, Signal::KILL);
     assert!(before.text().contains("app/other"), "{}", before.text());
-}
-
-fn http_ready(port: u16) -> bool {
-    crate::common::listens(port) && http(port, "GET", "/readyz", b"").0 == 200
 }

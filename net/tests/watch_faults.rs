@@ -1,16 +1,15 @@
 //! A watch delivers only committed changes, each once and in order, or ends with a reason.
 
 use crate::common::{
-    Cluster, PATIENCE, Process, binary, eventually, holdfast, http, http_with, kill, metric, single,
+    Cluster, PATIENCE, Process, binary, done, eventually, fed, holdfast, http, http_with, kill,
+    metric, send_raw, single, text, wait_for_owner,
 };
 use crate::prerequisite;
 use crate::released::lone;
-use crate::users::{done, fed};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -78,10 +77,6 @@ pub(crate) fn write(port: u16, method: &str, path: &str, body: &[u8]) -> u64 {
 
 fn put(port: u16, key: &str) -> u64 {
     write(port, "PUT", &format!("/v1/kv/{key}"), b"1")
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("UTF-8")
 }
 
 /// Delays every `fdatasync` of a process.
@@ -200,13 +195,7 @@ fn a_node_without_a_quorum_ends_watches_and_waiting_stream_reads() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let port = trio.port;
-    done(&holdfast(&[
-        "stream",
-        "create",
-        "s",
-        "--timeout=60",
-        &format!("--endpoint=127.0.0.1:{port}"),
-    ]));
+    done(&trio.run_at(0, &["stream", "create", "s", "--timeout=60"]));
     let reader =
         std::thread::spawn(move || http(port, "GET", "/v1/streams/s/events?wait_ms=40000", b""));
     let mut watch = Sse::watch(port, "", &[]);
@@ -227,7 +216,7 @@ fn a_missing_or_revoked_right_is_an_error_and_not_silence() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("n1");
     let (_node, port) = single(&data, &[]);
-    eventually("the owner can connect", || data.join("access.json").exists().then_some(()));
+    wait_for_owner(&data);
     let owner = |words: &str| {
         let args: Vec<_> = words.split(' ').chain(["--data-dir", text(&data)]).collect();
         done(&fed(dir.path(), &args, "a-long-password-1"))
@@ -275,9 +264,7 @@ fn an_event_source_is_told_to_reconnect_when_a_limit_is_reached() {
     assert_eq!(rejected(), "busy");
     let mut unfinished = Vec::new();
     eventually("all connections are in use", || {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-        stream.write_all(b"GET /livez HTTP/1.1\r\n").expect("the node reads");
-        unfinished.push(stream);
+        unfinished.push(send_raw(port, b"GET /livez HTTP/1.1\r\n"));
         (rejected() == "too_many_connections").then_some(())
     });
 }

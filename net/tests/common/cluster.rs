@@ -1,7 +1,8 @@
 //! Nodes that a test starts and stops individually.
 
 use super::{
-    Process, binary, eventually, free_ports, holdfast, http, kill, listens, stderr, stdout,
+    Process, binary, binary_after, eventually, free_ports, holdfast, http, json, kill, listens,
+    stderr, stdout,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -31,6 +32,21 @@ pub(crate) fn serve(
     program
 }
 
+/// The command of a node with this list of members and HTTP on `port`. Other settings have their defaults.
+pub(crate) fn serve_among(
+    name: &str,
+    members: &str,
+    port: u16,
+    data: &Path,
+    more: &[&str],
+) -> Command {
+    let mut command = binary();
+    command.args(["serve", "--name", name, "--initial-members", members]);
+    command.args(["--http-addr", &address(port)]).args(more);
+    command.arg("--data-dir").arg(data);
+    command
+}
+
 /// The command that bootstraps a cluster of one node, and its HTTP port.
 pub(crate) fn single_command(program: Command, data: &Path, more: &[&str]) -> (Command, u16) {
     let port = free_ports(2);
@@ -46,9 +62,7 @@ pub(crate) fn single(data: &Path, more: &[&str]) -> (Process, u16) {
 
 /// Like [`single`], after shell words that end in a space or a semicolon.
 pub(crate) fn single_after(shell: &str, data: &Path, more: &[&str]) -> (Process, u16) {
-    let mut sh = super::command(Path::new("sh"));
-    sh.args(["-c", &format!("{shell}exec \"$0\" \"$@\"")]).arg(binary().get_program());
-    let (command, port) = single_command(sh, data, more);
+    let (command, port) = single_command(binary_after(shell), data, more);
     let node = Process::start(command);
     wait_ready(port);
     (node, port)
@@ -66,6 +80,14 @@ pub(crate) fn wait_not_ready(port: u16, words: &[&str]) -> String {
         let (status, why) = listens(port).then(|| http(port, "GET", "/readyz", b""))?;
         (status == 503 && words.iter().all(|word| why.contains(word))).then_some(why)
     })
+}
+
+/// The status that a node reports about itself, if it listens.
+pub(crate) fn local_status(port: u16) -> Option<Value> {
+    if !listens(port) {
+        return None;
+    }
+    serde_json::from_str(&http(port, "GET", "/v1/status?scope=local", b"").1).ok()
 }
 
 pub(crate) fn address(port: u16) -> String {
@@ -114,9 +136,20 @@ impl Cluster {
 
     /// Bootstraps three nodes with the configuration of [`Self::over`].
     pub(crate) fn of_three(dir: &Path, more: &[&str]) -> Self {
+        Self::of_programs(dir, [binary(), binary(), binary()], [more; 3])
+    }
+
+    /// Like [`Self::of_three`], but only n3 gets the flags.
+    pub(crate) fn with_flags_on_n3(dir: &Path, more: &[&str]) -> Self {
+        Self::of_programs(dir, [binary(), binary(), binary()], [&[], &[], more])
+    }
+
+    /// Like [`Self::of_three`], with a program and flags for each node.
+    pub(crate) fn of_programs(dir: &Path, programs: [Command; 3], flags: [&[&str]; 3]) -> Self {
         let mut cluster = Self::over(dir);
-        for node in 0..3 {
-            cluster.start(node, binary(), &[&["--cluster-state", "new"], more].concat());
+        for (node, program) in (0..3_u16).zip(programs) {
+            let more = flags[usize::from(node)];
+            cluster.start(node, program, &[&["--cluster-state", "new"], more].concat());
         }
         cluster.all_ready();
         cluster
@@ -127,6 +160,13 @@ impl Cluster {
         let mut cluster = Self { flags, ..Self::new(dir) };
         cluster.start_seeded(0, &["--cluster-state", "new"]);
         cluster.ready(0);
+        cluster
+    }
+
+    /// Bootstraps one node, and lets two more join it.
+    pub(crate) fn grown(dir: &Path) -> Self {
+        let mut cluster = Self::of_one(dir, &[]);
+        cluster.grow_to_three();
         cluster
     }
 
@@ -213,6 +253,12 @@ impl Cluster {
         drop(self.nodes[usize::from(node)].take().expect("it was started"));
     }
 
+    /// Kills a node and removes its data directory.
+    pub(crate) fn wipe(&mut self, node: u16) {
+        self.kill(node);
+        fs::remove_dir_all(self.data(node)).expect("removed");
+    }
+
     pub(crate) fn stop_all(&mut self) {
         (0..3).for_each(|node| self.stop(node));
     }
@@ -227,11 +273,7 @@ impl Cluster {
     }
 
     pub(crate) fn local_status(&self, node: u16) -> Option<Value> {
-        let port = self.port + node;
-        if !listens(port) {
-            return None;
-        }
-        serde_json::from_str(&http(port, "GET", "/v1/status?scope=local", b"").1).ok()
+        local_status(self.port + node)
     }
 
     /// `args`, and the endpoints of all three.
@@ -252,6 +294,10 @@ impl Cluster {
 
     pub(crate) fn run(&self, args: &[&str]) -> Output {
         holdfast(&self.args(args).iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn json(&self, args: &[&str]) -> Value {
+        json(&self.args(args).iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     /// Runs a command that must succeed, and returns what it printed.

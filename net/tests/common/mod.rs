@@ -2,11 +2,16 @@
 #![allow(dead_code, reason = "each test file uses its own part of this module")]
 
 mod cluster;
+mod files;
 
 pub(crate) use cluster::{
-    Cluster, NODES, address, serve, single, single_after, single_command, wait_not_ready,
-    wait_ready,
+    Cluster, NODES, address, local_status, serve, serve_among, single, single_after,
+    single_command, wait_not_ready, wait_ready,
 };
+pub(crate) use files::{
+    contents, copy_dir, damage_entries, damage_headers, flip, is_stored, log_dump, text,
+};
+use holdfast_client::Options;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,9 +22,25 @@ use std::time::{Duration, Instant};
 
 /// How long anything may take before a test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PASSWORD: &str = "correct horse battery";
+/// Shell words for [`binary_after`]. A file size limit simulates a full disk, and needs no privileges. Blocks have
+/// 512 bytes in some shells and 1024 in others, so the limit is 2 MiB or 4.
+pub(crate) const SMALL_DISK: &str = "trap '' XFSZ; ulimit -f 4096; ";
+
+/// Client options with [`PATIENCE`] as the timeout.
+pub(crate) fn patient_options() -> Options {
+    Options { timeout: PATIENCE, ..Options::default() }
+}
 
 pub(crate) fn binary() -> Command {
     command(Path::new(env!("CARGO_BIN_EXE_holdfast")))
+}
+
+/// The binary, after shell words that end in a space or a semicolon.
+pub(crate) fn binary_after(shell: &str) -> Command {
+    let mut sh = command(Path::new("sh"));
+    sh.args(["-c", &format!("{shell}exec \"$0\" \"$@\"")]).arg(binary().get_program());
+    sh
 }
 
 /// A program that the caller's environment does not configure.
@@ -34,6 +55,31 @@ pub(crate) fn command(program: &Path) -> Command {
 /// Runs the binary to its end.
 pub(crate) fn holdfast(args: &[&str]) -> Output {
     binary().args(args).output().expect("the binary runs")
+}
+
+/// Runs a command to its end with this on its standard input.
+pub(crate) fn feed(command: &mut Command, input: &[u8]) -> Output {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary runs");
+    // A command that rejects its input or needs none may exit before it has read all of it.
+    drop(child.stdin.take().expect("piped").write_all(input));
+    child.wait_with_output().expect("it ends")
+}
+
+/// Runs the binary with this on its standard input, and a home of its own.
+pub(crate) fn fed(home: &Path, args: &[&str], input: &str) -> Output {
+    feed(binary().args(args).env("XDG_CONFIG_HOME", home), input.as_bytes())
+}
+
+/// Asserts that a command succeeded, and returns its trimmed standard output.
+#[track_caller]
+pub(crate) fn done(output: &Output) -> String {
+    assert!(output.status.success(), "{}{}", stdout(output), stderr(output));
+    stdout(output).trim().to_owned()
+}
+
+pub(crate) fn parse_json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|e| panic!("{e}: {text}"))
 }
 
 pub(crate) fn stdout(output: &Output) -> String {
@@ -68,6 +114,11 @@ pub(crate) fn wait_for_log(file: &Path, text: &str) {
     eventually(text, || std::fs::read_to_string(file).ok().filter(|log| log.contains(text)));
 }
 
+/// Waits until a node has written the secret that gives access to the owner of its data directory.
+pub(crate) fn wait_for_owner(data: &Path) {
+    eventually("access.json is written", || data.join("access.json").exists().then_some(()));
+}
+
 /// The first of `count` consecutive free ports. The process id keeps concurrent test binaries
 /// apart.
 pub(crate) fn free_ports(count: u16) -> u16 {
@@ -89,6 +140,14 @@ pub(crate) fn kill(pid: u64, signal: rustix::process::Signal) {
     let pid = i32::try_from(pid).expect("a process id");
     let pid = rustix::process::Pid::from_raw(pid).expect("not zero");
     rustix::process::kill_process(pid, signal).expect("the process is there");
+}
+
+/// A memory figure of a process in MiB, by its name in `/proc/PID/status`. `VmHWM` is the most it ever had.
+pub(crate) fn memory_mib(pid: u64, name: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process");
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let value = value.and_then(|value| value.trim().strip_suffix(" kB")).expect("in kB");
+    value.parse::<u64>().expect("a number") >> 10
 }
 
 /// A child process whose output lines are kept; it is killed when the value drops.
@@ -139,6 +198,13 @@ impl Process {
         status.code()
     }
 
+    /// Sends SIGTERM, and asserts that the process exits cleanly.
+    #[track_caller]
+    pub(crate) fn stop(&mut self) {
+        kill(self.pid(), rustix::process::Signal::TERM);
+        assert_eq!(self.ended(), Some(0), "{}", self.text());
+    }
+
     pub(crate) fn wait_for_line(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -186,6 +252,13 @@ impl Dev {
     pub(crate) fn start(dir: &Path, nodes: u16, more: &[&str]) -> Self {
         let http = free_ports(2 * nodes);
         Self::start_at(dir, nodes, http, more)
+    }
+
+    /// Starts a cluster in a temporary directory, which the caller must keep while the cluster runs.
+    pub(crate) fn temporary(nodes: u16, more: &[&str]) -> (tempfile::TempDir, Self) {
+        let dir = tempfile::tempdir().expect("a directory");
+        let dev = Self::start(dir.path(), nodes, more);
+        (dir, dev)
     }
 
     pub(crate) fn start_at(dir: &Path, nodes: u16, http: u16, more: &[&str]) -> Self {
@@ -243,6 +316,13 @@ impl Dev {
         holdfast(&all.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
+    /// Runs a command that must succeed, and returns what it printed.
+    pub(crate) fn must(&self, args: &[&str]) -> String {
+        let output = self.run(args);
+        assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
+        stdout(&output)
+    }
+
     pub(crate) fn status(&self) -> Value {
         self.json(&["status", "--json"])
     }
@@ -258,10 +338,42 @@ impl Dev {
         })
     }
 
+    pub(crate) fn wait_healthy(&self) {
+        eventually("all are healthy", || {
+            let status = self.status();
+            status["members"].as_array()?.iter().all(|it| it["healthy"] == true).then_some(())
+        });
+    }
+
+    /// Waits until `dev` prints the restart command of a node that has ended.
+    pub(crate) fn restart_line(&self, name: &str) -> String {
+        self.process.wait_for_line("the line that starts it again", |line| {
+            line.contains("holdfast serve --config ") && line.contains(name)
+        })
+    }
+
+    /// Kills a node, and returns its restart command.
+    pub(crate) fn kill(&self, name: &str) -> String {
+        let status = self.status();
+        let members = status["members"].as_array().expect("members");
+        let member = members.iter().find(|m| m["name"] == name).expect("a member");
+        kill(member["pid"].as_u64().expect("a process id"), rustix::process::Signal::KILL);
+        self.restart_line(name)
+    }
+
+    /// Kills every node except the one at this position.
+    pub(crate) fn kill_all_but(&self, survivor: u16) {
+        for (at, member) in self.status()["members"].as_array().expect("members").iter().enumerate()
+        {
+            if at != usize::from(survivor) {
+                kill(member["pid"].as_u64().expect("a process id"), rustix::process::Signal::KILL);
+            }
+        }
+    }
+
     /// Asks `dev` to stop and waits until it has.
     pub(crate) fn stop(mut self) {
-        kill(self.process.pid(), rustix::process::Signal::TERM);
-        assert_eq!(self.process.ended(), Some(0), "{}", self.process.text());
+        self.process.stop();
     }
 }
 
@@ -311,6 +423,62 @@ pub(crate) fn http_with(
     (status, body.to_owned())
 }
 
+/// As `http_with`, for a response that must be JSON.
+pub(crate) fn http_json(
+    port: u16,
+    method: &str,
+    path: &str,
+    headers: &[&str],
+    body: &str,
+) -> (u16, Value) {
+    let (status, text) = http_with(port, method, path, headers, body.as_bytes());
+    (status, parse_json(&text))
+}
+
+/// Sends JSON, or no body for `null`, and returns the status and the JSON of the response.
+pub(crate) fn call_json(port: u16, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    http_json(port, method, path, &[], &body)
+}
+
+/// The JSON of the response to a `GET`, whatever its status.
+pub(crate) fn get_json(port: u16, path: &str) -> Value {
+    http_json(port, "GET", path, &[], "").1
+}
+
+/// Opens a connection and sends these bytes.
+pub(crate) fn send_raw(port: u16, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    stream.write_all(bytes).expect("the node reads");
+    stream
+}
+
+/// Sends a request that closes its connection, and returns the head and body of the response.
+pub(crate) fn exchange(port: u16, request: &str) -> (String, String) {
+    let mut answer = String::new();
+    send_raw(port, request.as_bytes()).read_to_string(&mut answer).expect("the node answers");
+    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    (head.to_owned(), body.to_owned())
+}
+
+/// The head and body of the response to a `GET`.
+pub(crate) fn get_raw(port: u16, path: &str) -> (String, String) {
+    exchange(port, &format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"))
+}
+
+/// Repeats a request until its status is 200.
+pub(crate) fn until_ok(what: &str, port: u16, method: &str, path: &str, body: &[u8]) {
+    eventually(what, || (http(port, method, path, body).0 == 200).then_some(()));
+}
+
+/// Writes `value` to `count` keys, `k0`, `k1` and so on. Every write must succeed.
+pub(crate) fn put_keys(port: u16, count: u32, value: &[u8]) {
+    for key in 0..count {
+        let (status, body) = http(port, "PUT", &format!("/v1/kv/k{key}"), value);
+        assert_eq!(status, 200, "{body}");
+    }
+}
+
 /// The value of a metric, zero if it is not there yet.
 pub(crate) fn metric(port: u16, name: &str) -> u64 {
     let (_, text) = http(port, "GET", "/metrics", b"");
@@ -322,7 +490,7 @@ pub(crate) fn metric(port: u16, name: &str) -> u64 {
 /// a process that another test is starting may hold a copy of the socket.
 pub(crate) fn wait_for_connections(port: u16, open: u64) {
     eventually("closed connections no longer count", || {
-        (metric(port, "holdfast_http_connections") <= open + 1).then_some(())
+        (1..=open + 1).contains(&metric(port, "holdfast_http_connections")).then_some(())
     });
 }
 
@@ -330,7 +498,7 @@ pub(crate) fn wait_for_connections(port: u16, open: u64) {
 pub(crate) fn wait_for_key(dev: &Dev, key: &str) {
     let path = format!("/v1/kv/{key}");
     for port in dev.http..dev.http + dev.nodes {
-        eventually(&path, || (http(port, "GET", &path, b"").0 == 200).then_some(()));
+        until_ok(&path, port, "GET", &path, b"");
     }
 }
 
@@ -339,13 +507,7 @@ pub(crate) fn killed(dev: &Dev) -> Vec<String> {
     for member in dev.status()["members"].as_array().expect("members") {
         kill(member["pid"].as_u64().expect("a process id"), rustix::process::Signal::KILL);
     }
-    let line = |node: u16| {
-        let name = format!("n{node}");
-        dev.process.wait_for_line("the line that starts it again", |line| {
-            line.contains("holdfast serve --config ") && line.contains(&name)
-        })
-    };
-    (1..=dev.nodes).map(line).collect()
+    (1..=dev.nodes).map(|node| dev.restart_line(&format!("n{node}"))).collect()
 }
 
 /// Runs a restart command from `killed`.

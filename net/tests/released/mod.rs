@@ -4,15 +4,14 @@
 #![allow(dead_code, reason = "each test file uses its own part of this module")]
 
 use super::common::{
-    Process, address, binary, command, eventually, free_ports, http, listens, serve,
+    Process, address, binary, command, eventually, free_ports, get_raw, http, listens, serve,
 };
 use super::prerequisite;
 use lzma_rust2::XzReader;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -108,24 +107,6 @@ pub(crate) fn lone_with(name: &str, data: &Path, more: &[&str]) -> (Process, u16
     (node, port)
 }
 
-/// Every file below a directory, by path.
-pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    let mut dirs = vec![dir.to_path_buf()];
-    while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(&dir).expect("a directory") {
-            let path = entry.expect("it stays").path();
-            if path.is_dir() {
-                dirs.push(path);
-            } else {
-                let bytes = fs::read(&path).expect("a file");
-                found.insert(path, bytes);
-            }
-        }
-    }
-    found
-}
-
 /// The last acknowledged value and index of each key in a ledger of `holdfast bench --acked`.
 pub(crate) fn acknowledged(ledger: &Path) -> BTreeMap<String, (u64, String)> {
     let mut demands = BTreeMap::<String, (u64, String)>::new();
@@ -143,14 +124,9 @@ pub(crate) fn acknowledged(ledger: &Path) -> BTreeMap<String, (u64, String)> {
 
 /// A key's value on a node, with the index that wrote it.
 fn read(port: u16, key: &str) -> Option<(u64, String)> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    write!(stream, "GET /v1/kv/{key} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
-        .expect("the node reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the node answers");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    let (head, body) = get_raw(port, &format!("/v1/kv/{key}"));
     let modified = head.lines().find_map(|line| line.strip_prefix("holdfast-modified: "));
-    Some((modified?.parse().expect("an index"), body.to_owned()))
+    Some((modified?.parse().expect("an index"), body))
 }
 
 /// Asserts that a node has exactly the acknowledged values, once it has caught up.
