@@ -1,6 +1,6 @@
-//! Runs replicas of the first release together with those of this checkout, as in a rolling
-//! upgrade. They share no types, and exchange only bytes in the wire format. A seed determines
-//! timing, network faults and crashes.
+//! Runs replicas of a release together with those of this checkout, as in a rolling upgrade. They
+//! share no types, and exchange only bytes in the wire format. Even seeds use the first release,
+//! and odd seeds the latest. A seed also determines timing, network faults and crashes.
 #![forbid(unsafe_code)]
 
 mod world;
@@ -9,28 +9,60 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-#[path = "."]
-mod old {
-    use released as build;
-    pub(crate) mod member;
+/// The code that a member runs.
+#[derive(Copy, Clone, Debug)]
+enum Build {
+    Today,
+    FirstRelease,
+    LatestRelease,
+}
 
-    const fn gate(message: build::message::Message, _: bool) -> Option<build::message::Message> {
-        Some(message)
-    }
+#[path = "."]
+mod first {
+    use crate::no_gate as gate;
+    use first_release as build;
+    pub(crate) mod member;
+}
+
+#[path = "."]
+mod latest {
+    use crate::no_gate as gate;
+    use latest_release as build;
+    #[expect(clippy::duplicate_mod, reason = "one host, compiled against each build")]
+    pub(crate) mod member;
 }
 
 #[path = "."]
 mod new {
     use today as build;
-    #[expect(clippy::duplicate_mod, reason = "one host, compiled against either build")]
+    #[expect(clippy::duplicate_mod, reason = "one host, compiled against each build")]
     pub(crate) mod member;
+    use crate::Build;
     use build::capabilities::Capabilities;
 
     /// Filters a message by the receiver's capabilities, as the transport does.
-    fn gate(message: build::message::Message, to_old: bool) -> Option<build::message::Message> {
-        let theirs = if to_old { Capabilities::FIRST_RELEASE } else { Capabilities::THIS_BUILD };
+    fn gate(message: build::message::Message, to: Build) -> Option<build::message::Message> {
+        let theirs = match to {
+            Build::Today => Capabilities::THIS_BUILD,
+            Build::FirstRelease => Capabilities::FIRST_RELEASE,
+            Build::LatestRelease => of_latest_release(),
+        };
         theirs.pass(message).ok()
     }
+
+    /// The release's capabilities, as far as they affect the messages of a replica.
+    const fn of_latest_release() -> Capabilities {
+        let (from, mut to) =
+            (latest_release::capabilities::Capabilities::THIS_BUILD, Capabilities::FIRST_RELEASE);
+        (to.message, to.outcome, to.refusal) = (from.message, from.outcome, from.refusal);
+        (to.changes, to.groups, to.states) = (from.changes, from.groups, from.states);
+        to
+    }
+}
+
+/// A release has only peers of its own build or a newer one, and they support all its messages.
+const fn no_gate<M>(message: M, _: Build) -> Option<M> {
+    Some(message)
 }
 
 /// An input to a member. Members are numbered from 0, and each call has a unique number.
@@ -63,7 +95,7 @@ enum Output {
     Installed,
 }
 
-/// A member of either build.
+/// A member of any build.
 trait Member {
     fn step(&mut self, now: u64, input: Input) -> Result<Vec<Output>, String>;
     fn deadline(&self) -> Option<u64>;
@@ -90,9 +122,9 @@ fn main() -> ExitCode {
             eprintln!("{} of {} seeds", seed + 1 - seeds.start, seeds.end - seeds.start);
         }
     }
-    println!("{:<24}{:>10}{:>10}", "", "today", "released");
-    for (what, [new, old]) in &seen {
-        println!("{what:<24}{new:>10}{old:>10}");
+    println!("{:<24}{:>10}{:>10}{:>10}", "", "today", "first", "latest");
+    for (what, [new, first, latest]) in &seen {
+        println!("{what:<24}{new:>10}{first:>10}{latest:>10}");
     }
     println!("{} seeds, {failed} failed", seeds.end - seeds.start);
     ExitCode::from(u8::from(failed > 0))

@@ -1,7 +1,7 @@
 //! A replica with an in-memory log and state machine. The parent module selects its build.
 
 use super::{build, gate};
-use crate::{Input, Member, Output};
+use crate::{Build, Input, Member, Output};
 use build::event::{Event, RoleKind};
 use build::io::Persist;
 use build::job::{Call, Done, Job, ReplicaEffect, ReplicaInput};
@@ -19,8 +19,8 @@ const CALL_TIMEOUT: u64 = 2_000_000;
 
 struct Host {
     at: usize,
-    /// Which members run the release.
-    old: Vec<bool>,
+    /// The build of each member.
+    builds: Vec<Build>,
     replica: Replica<MemoryLog, MemoryMachine>,
     log: MemoryLog,
     machine: MemoryMachine,
@@ -32,21 +32,21 @@ const fn id(at: usize) -> MemberId {
 }
 
 /// Starts one member of a newly bootstrapped cluster.
-pub(crate) fn start(at: usize, old: &[bool], seed: u64) -> Result<Box<dyn Member>, String> {
-    let voters = Membership::of_voters((0..old.len()).map(|at| (id(at), format!("n{at}"))));
+pub(crate) fn start(at: usize, builds: &[Build], seed: u64) -> Result<Box<dyn Member>, String> {
+    let voters = Membership::of_voters((0..builds.len()).map(|at| (id(at), format!("n{at}"))));
     let first = Entry { id: LogId::new(1, 1), time: 0, body: Body::Membership(voters.into()) };
     let append = Entries::new(vec![first]).expect("one entry is ordered");
     let hard = Some(HardState { term: Term(1), voted_for: None });
     let mut log = MemoryLog::new();
     log.persist(&[Persist { seq: Seq(1), truncate_from: None, append, hard }])
         .map_err(|e| e.to_string())?;
-    Ok(Box::new(Host::open(at, old, (log.disk().open(), MemoryMachine::new()), seed, 0)?))
+    Ok(Box::new(Host::open(at, builds, (log.disk().open(), MemoryMachine::new()), seed, 0)?))
 }
 
 impl Host {
     fn open(
         at: usize,
-        old: &[bool],
+        builds: &[Build],
         (mut log, mut machine): (MemoryLog, MemoryMachine),
         seed: u64,
         now: u64,
@@ -56,7 +56,7 @@ impl Host {
             ReplicaConfig { snapshot_entries: 12, kept_entries: 2, ..ReplicaConfig::new(id(at)) };
         let replica = Replica::open(config, seed, &mut log, &mut machine, now);
         let replica = replica.map_err(|why| format!("does not start: {why}"))?;
-        Ok(Self { at, old: old.to_vec(), replica, log, machine, jobs: VecDeque::new() })
+        Ok(Self { at, builds: builds.to_vec(), replica, log, machine, jobs: VecDeque::new() })
     }
 
     fn input(
@@ -101,8 +101,9 @@ impl Host {
                 Output::Job
             }
             ReplicaEffect::Send { to, message, .. } => {
-                let to = (0..self.old.len()).find(|at| id(*at) == to).ok_or("sends to nobody")?;
-                let Some(message) = gate(message, self.old[to]) else { return Ok(None) };
+                let to =
+                    (0..self.builds.len()).find(|at| id(*at) == to).ok_or("sends to nobody")?;
+                let Some(message) = gate(message, self.builds[to]) else { return Ok(None) };
                 Output::Send {
                     to,
                     bytes: wire::encode_message(&message).map_err(|e| e.to_string())?,
@@ -143,7 +144,7 @@ impl Member for Host {
         self.jobs.clear();
         log.crash();
         machine.crash();
-        *self = Self::open(self.at, &self.old, (log.open(), machine.open()), now, now)?;
+        *self = Self::open(self.at, &self.builds, (log.open(), machine.open()), now, now)?;
         Ok(())
     }
 

@@ -2,20 +2,20 @@
 //! partitions, power losses and leadership transfers. Then all faults end, and every member must
 //! serve clients.
 
-use crate::{Input, Member, Output, new, old};
+use crate::{Build, Input, Member, Output, first, latest, new};
 use std::collections::{BTreeMap, BTreeSet};
 use today::rng::SplitMix64;
 
 const SECOND: u64 = 1_000_000;
 
-/// Event counts for the members of this checkout and of the release.
-pub(crate) type Seen = BTreeMap<&'static str, [u64; 2]>;
+/// Event counts for the members of each [`Build`].
+pub(crate) type Seen = BTreeMap<&'static str, [u64; 3]>;
 
 struct World<'a> {
     rng: SplitMix64,
     now: u64,
     faulty: bool,
-    old: Vec<bool>,
+    builds: Vec<Build>,
     members: Vec<Box<dyn Member>>,
     cut_off_until: Vec<u64>,
     /// By time, and then in order.
@@ -35,18 +35,21 @@ pub(crate) fn run(seed: u64, seen: &mut Seen) -> Result<(), String> {
     let mut rng = SplitMix64::new(seed);
     let count = 3 + 2 * rng.between(0, 2);
     let released = rng.between(1, count);
-    let old: Vec<bool> = (0..count).map(|at| at < released).collect();
-    let start = |at: usize| match old[at] {
-        true => old::member::start(at, &old, rng.next_u64()),
-        false => new::member::start(at, &old, rng.next_u64()),
+    let release = if seed.is_multiple_of(2) { Build::FirstRelease } else { Build::LatestRelease };
+    let builds: Vec<_> =
+        (0..count).map(|at| if at < released { release } else { Build::Today }).collect();
+    let start = |at: usize| match builds[at] {
+        Build::Today => new::member::start(at, &builds, rng.next_u64()),
+        Build::FirstRelease => first::member::start(at, &builds, rng.next_u64()),
+        Build::LatestRelease => latest::member::start(at, &builds, rng.next_u64()),
     };
     let mut world = World {
-        members: (0..old.len()).map(start).collect::<Result<_, _>>()?,
-        cut_off_until: vec![0; old.len()],
+        members: (0..builds.len()).map(start).collect::<Result<_, _>>()?,
+        cut_off_until: vec![0; builds.len()],
         rng,
         now: 0,
         faulty: true,
-        old,
+        builds,
         queue: BTreeMap::new(),
         numbers: 0,
         leaders: BTreeMap::new(),
@@ -75,7 +78,7 @@ impl World<'_> {
     }
 
     fn count(&mut self, at: usize, what: &'static str) {
-        self.seen.entry(what).or_default()[usize::from(self.old[at])] += 1;
+        self.seen.entry(what).or_default()[self.builds[at] as usize] += 1;
     }
 
     fn act(&mut self) -> Result<(), String> {
@@ -130,8 +133,7 @@ impl World<'_> {
         let outputs = self.members[at].step(self.now, input);
         let done =
             outputs.and_then(|all| all.into_iter().try_for_each(|one| self.carry_out(at, one)));
-        let build = if self.old[at] { "released" } else { "today" };
-        done.map_err(|why| format!("n{at} ({build}) at {} us: {why}", self.now))
+        done.map_err(|why| format!("n{at} ({:?}) at {} us: {why}", self.builds[at], self.now))
     }
 
     fn carry_out(&mut self, at: usize, output: Output) -> Result<(), String> {

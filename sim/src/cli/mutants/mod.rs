@@ -162,7 +162,12 @@ impl Mutants {
         mutants.sort_by_key(|mutant| (depth(mutant), mutant.name.clone()));
         let (mut broken, of) = (0, mutants.len());
         for mutant in mutants {
-            let package = mutant.detect.simulator();
+            // The replica simulator includes no code of `net`.
+            let is_in_net = mutant.patch.paths().any(|path| path.starts_with("net/"));
+            let package = match &mutant.detect {
+                Detect::Test { words } if is_in_net => words[0].as_str(),
+                detect => detect.simulator(),
+            };
             if let Err(e) = scratch.inject(&mutant.patch).and_then(|()| scratch.compile(package)) {
                 broken += 1;
                 eprintln!("{}: {e}", mutant.name);

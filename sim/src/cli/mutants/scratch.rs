@@ -68,7 +68,7 @@ impl Scratch {
         Ok(kept)
     }
 
-    /// Runs `cargo check` on a simulator in the current copy.
+    /// Runs `cargo check` on a package in the current copy.
     pub(super) fn compile(&self, package: &str) -> Result<(), String> {
         self.cargo_on("check", package)
     }
