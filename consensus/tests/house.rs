@@ -458,6 +458,42 @@ fn every_test_file_is_compiled() {
 }
 
 #[test]
+fn no_test_is_in_a_target_without_tests() {
+    let (sources, mut targets) = (workspace(), 0);
+    for manifest in sources.iter().filter(|source| source.path.ends_with("Cargo.toml")) {
+        for table in manifest.text.split("\n[").filter(|table| table.contains("\ntest = false")) {
+            let file = table.split("\npath = \"").nth(1).and_then(|rest| rest.split('"').next());
+            // Without a library, every module belongs to the binary.
+            let has_library = root().join(&manifest.path).with_file_name("src/lib.rs").exists();
+            let own = file.filter(|_| has_library).unwrap_or("src/");
+            let prefix = manifest.path.replace("Cargo.toml", own);
+            for source in sources.iter().filter(|source| source.path.starts_with(&prefix)) {
+                let has_test =
+                    ["#[test]", "#[tokio::test"].iter().any(|it| source.text.contains(it));
+                assert!(
+                    !has_test,
+                    "the tests in {} never run, because of `test = false`",
+                    source.path
+                );
+            }
+            targets += 1;
+        }
+    }
+    assert!(targets > 0, "the manifests were not found");
+}
+
+/// A hidden item is still public, so programs can come to depend on it. Lower this count when you can.
+#[test]
+fn hidden_items_do_not_multiply() {
+    let count = |source: &Source| source.text.matches(concat!("doc(", "hidden)")).count();
+    let hidden: usize = workspace().iter().map(count).sum();
+    assert!(
+        hidden <= 375,
+        "{hidden} hidden items; put test support behind `cfg(test)` or a feature"
+    );
+}
+
+#[test]
 fn deterministic_crates_share_clippy_config() {
     let text = |name: &str| read(&format!("{name}/clippy.toml"));
     let first = text(DETERMINISTIC[0]);

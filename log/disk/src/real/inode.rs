@@ -23,14 +23,12 @@ impl Inode {
 
     /// Falls back to `fstat` if `statx` is unavailable or forbidden.
     pub(super) fn of(file: &File) -> io::Result<Self> {
-        let with_times = || {
-            file.metadata().map(|meta| Self {
-                bytes: meta.len(),
-                links: meta.nlink(),
-                blocks: meta.blocks(),
-            })
-        };
-        Self::without_times(file).map_or_else(with_times, Ok)
+        Self::without_times(file).map_or_else(|| Self::with_times(file), Ok)
+    }
+
+    fn with_times(file: &File) -> io::Result<Self> {
+        let meta = file.metadata()?;
+        Ok(Self { bytes: meta.len(), links: meta.nlink(), blocks: meta.blocks() })
     }
 
     #[cfg(target_os = "linux")]
@@ -57,17 +55,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statx_returns_length_and_link_count() {
+    fn statx_and_its_fallback_return_length_and_link_count() {
+        let check = |file: &File, links| {
+            for inode in [Inode::without_times(file).unwrap(), Inode::with_times(file).unwrap()] {
+                assert_eq!((inode.bytes, inode.links), (5000, links));
+            }
+        };
         let named = tempfile::NamedTempFile::new().unwrap();
         named.as_file().set_len(5000).unwrap();
-        assert!(matches!(
-            Inode::without_times(named.as_file()),
-            Some(Inode { bytes: 5000, links: 1, .. })
-        ));
-        let nameless = named.into_file();
-        assert!(matches!(
-            Inode::without_times(&nameless),
-            Some(Inode { bytes: 5000, links: 0, .. })
-        ));
+        check(named.as_file(), 1);
+        check(&named.into_file(), 0);
     }
 }
