@@ -71,7 +71,7 @@ class Crate:
     def module(self, path, items):
         for id in items:
             item = self.item(id)
-            if not item or item["visibility"] != "public":
+            if not item or item["visibility"] != "public" or item["name"] == "doctests":
                 continue
             use = item["inner"].get("use")
             if use is None:

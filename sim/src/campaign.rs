@@ -359,14 +359,6 @@ mod tests {
     }
 
     #[test]
-    fn nondeterminism_is_a_violation() {
-        let calls = std::sync::Mutex::new(0..);
-        let wrap: &Wrap<'_> = &|_, _| one(calls.lock().unwrap().next().unwrap());
-        let totals = Campaign::new(0..2, Profile::Calm).run_wrapped(&|_, _| {}, wrap);
-        assert!(matches!(&totals.failed[..], [(0, it)] if it.property == DETERMINISM));
-    }
-
-    #[test]
     fn coverage_is_counted_per_seed() {
         let mut runs: Vec<Run> = (0..2).map(one).collect();
         runs[0].summary.marks = BTreeSet::from(["forwarded-again", "event-truncated"]);

@@ -20,3 +20,6 @@ mod scenarios;
 mod script;
 mod steps;
 mod tape;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

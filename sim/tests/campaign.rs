@@ -24,6 +24,17 @@ fn default_campaign_passes_and_injects_every_fault() {
 }
 
 #[test]
+fn nondeterminism_is_a_violation() {
+    let calls = std::sync::Mutex::new(0..);
+    let totals = Campaign::new(0..2, Profile::Calm).run_wrapped(&|_, _| {}, &|_, run| {
+        let mut run = run();
+        run.summary.hash = calls.lock().unwrap().next().unwrap();
+        run
+    });
+    assert!(matches!(&totals.failed[..], [(0, it)] if it.property == campaign::DETERMINISM));
+}
+
+#[test]
 fn campaign_with_targeted_faults_passes() {
     let totals = campaign::run(EVERYTHING..EVERYTHING + 12, Profile::Default, 2, &|_, _| {});
     assert_eq!(totals.failed, [], "a property did not hold");

@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "the mutants are files of this crate")]
 
 use holdfast_sim::broker::Mode;
-use holdfast_sim::scenario::{self, ALL, Report, Scenario};
+use holdfast_sim::scenario::{self, ALL, Cause, Report, Scenario};
 use holdfast_sim::trace::{svg, text};
 use std::path::Path;
 
@@ -28,6 +28,30 @@ fn guard_prevents_the_four_losses() {
             assert_kept(&run(name, Mode::On, seed), true);
         }
     }
+}
+
+#[test]
+fn each_cause_loses_records_only_with_its_fault() {
+    let restarted = [[20, 0, 0, 0], [60, 0, 0, 0], [20, 0, 0, 0], [60, 60, 0, 0]];
+    let deposed = [[20, 20, 0, 0], [0; 4], [0; 4], [0; 4]];
+    for (at, name) in FOUR.into_iter().enumerate() {
+        let loss = scenario::named(name).expect("listed");
+        for cause in Cause::ALL {
+            let is_deposed = cause == Cause::StaleLeader;
+            let expected = if is_deposed { deposed[at] } else { restarted[at] };
+            let cell = loss.caused_by(cause).expect("a loss");
+            assert_eq!(cell.loss, expected[0] > 0, "{name} with {cause:?}");
+            for (mode, lost) in Mode::ALL.into_iter().zip(expected) {
+                let report = scenario::run(&cell, mode, 0, false);
+                assert_eq!(report.lost.len(), lost, "{name} with {cause:?}, {mode:?}");
+                assert_kept(&report, lost == 0);
+                let controls = loss.controls(cause, mode);
+                assert_eq!(controls.len(), 1 + usize::from(is_deposed));
+                controls.iter().for_each(|control| assert_kept(control, true));
+            }
+        }
+    }
+    assert!(scenario::named("recreated").is_some_and(|it| it.caused_by(Cause::DiskFull).is_none()));
 }
 
 #[test]

@@ -60,9 +60,7 @@ macro_rules! example {
     ($($line:literal),* $(,)?) => {
         concat!(
             "```\n",
-            "# #[derive(Default, serde::Serialize, serde::Deserialize)] struct Counter(u64);\n",
-            "# impl holdfast::App for Counter { type Command = u64; type Reply = u64;\n",
-            "#   fn apply(&mut self, n: u64, _: &holdfast::Context) -> u64 { self.0 += n; self.0 } }\n",
+            "# use holdfast::doctests::Counter;\n",
             "# #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {\n",
             "# let directory = tempfile::tempdir()?;\n",
             "# let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;\n",
@@ -81,6 +79,8 @@ mod backup;
 #[cfg(feature = "broker")]
 pub mod broker;
 mod builder;
+#[cfg(feature = "doctests")]
+pub mod doctests;
 mod error;
 mod events;
 mod host;

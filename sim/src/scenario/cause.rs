@@ -1,8 +1,8 @@
 //! The four losses with other causes of stale metadata than a power failure.
 
-use super::broker_losses::{L, discarded_records, fresh_leader, orphan_sweep, stale_cursor};
+use super::broker_losses::{L, M, discarded_records, fresh_leader, orphan_sweep, stale_cursor};
 use super::rollback::Rollback::{DiskFull, SnapshotRestore};
-use super::{Scenario, deposed};
+use super::{Choices, Mode, Report, Scenario, ScenarioDriver, Verdict, deposed};
 
 /// A fault that makes a node's metadata stale.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -70,50 +70,27 @@ impl Scenario {
             _ => None,
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::super::{Choices, Mode, ScenarioDriver, Verdict, broker_losses::M, named};
-    use super::*;
-
-    /// Returns the number of records lost in each mode, with the seed of the book's table.
-    fn lost(has_fault: bool, program: impl Fn(&mut ScenarioDriver) -> Verdict) -> [usize; 4] {
-        Mode::ALL.map(|mode| {
+    /// Runs the controls of one of the four losses: the same steps without the fault and, for a
+    /// stale leader, with a follower isolated in its place. They must lose nothing in any mode.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn controls(&self, cause: Cause, mode: Mode) -> Vec<Report> {
+        let follower: Option<fn(&mut ScenarioDriver, usize) -> Verdict> = match (self.name, cause) {
+            ("orphan-sweep", Cause::StaleLeader) => Some(deposed::orphan_sweep),
+            ("stale-cursor", Cause::StaleLeader) => Some(deposed::stale_cursor),
+            ("discarded-records", Cause::StaleLeader) => Some(deposed::discarded_records),
+            ("fresh-leader", Cause::StaleLeader) => Some(deposed::fresh_leader),
+            _ => None,
+        };
+        let run = |has_fault, program: &dyn Fn(&mut ScenarioDriver) -> Verdict| {
             let mut driver = ScenarioDriver::new(mode, Choices::new(0), false);
             driver.has_fault = has_fault;
             let violation = program(&mut driver).err();
-            let report = driver.end(violation);
-            assert_eq!(report.violation, None, "{mode:?}: {:#?}", report.story);
-            assert!(report.due > 0, "no record was expected");
-            report.lost.len()
-        })
-    }
-
-    #[test]
-    fn each_cell_loses_records_only_with_its_fault() {
-        for (name, restarted, deposed) in [
-            ("orphan-sweep", [20, 0, 0, 0], [20, 20, 0, 0]),
-            ("stale-cursor", [60, 0, 0, 0], [0; 4]),
-            ("discarded-records", [20, 0, 0, 0], [0; 4]),
-            ("fresh-leader", [60, 60, 0, 0], [0; 4]),
-        ] {
-            for cause in Cause::ALL {
-                let cell = named(name).and_then(|s| s.caused_by(cause)).expect("a loss");
-                let expected = if cause == Cause::StaleLeader { deposed } else { restarted };
-                assert_eq!(lost(false, cell.program), [0; 4], "{name} without {cause:?}");
-                assert_eq!(lost(true, cell.program), expected, "{name} with {cause:?}");
-                assert_eq!(cell.loss, expected[0] > 0, "{name} with {cause:?}");
-            }
-        }
-        assert!(named("recreated").is_some_and(|s| s.caused_by(Cause::DiskFull).is_none()));
-    }
-
-    #[test]
-    fn isolated_follower_in_place_of_the_stale_leader_loses_nothing() {
-        use deposed::{discarded_records, fresh_leader, orphan_sweep, stale_cursor};
-        for program in [orphan_sweep, stale_cursor, discarded_records, fresh_leader] {
-            assert_eq!(lost(true, |driver| program(driver, M)), [0; 4]);
-        }
+            driver.end(violation)
+        };
+        let without_fault = self.caused_by(cause).map(|cell| run(false, &cell.program));
+        let isolated = follower.map(|program| run(true, &|driver| program(driver, M)));
+        without_fault.into_iter().chain(isolated).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The JSON form of protobuf values: bytes in Base64, 64-bit numbers as strings, and enums by name.
 
-use base64ct::{Base64, Base64Unpadded, Base64UrlUnpadded, Encoding};
+use base64ct::{Base64Unpadded, Base64UrlUnpadded, Encoding};
 use bytes::Bytes;
 use serde_json::Value;
 
@@ -100,7 +100,7 @@ impl Json for Bytes {
     }
 
     fn write(&self, _: Names, out: &mut String) {
-        out.extend(["\"", &Base64::encode_string(self), "\""]);
+        out.extend(["\"", &data_encoding::BASE64.encode(self), "\""]);
     }
 }
 

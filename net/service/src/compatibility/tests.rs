@@ -3,6 +3,8 @@
 use super::{Obstacle, require_subset};
 use holdfast_explain::schema::Schema;
 use serde_json::{Value, json};
+use std::cell::LazyCell;
+use std::sync::LazyLock;
 
 fn subset(narrow: &Value, wide: &Value) -> Result<(), Obstacle> {
     require_subset(narrow.to_string().as_bytes(), wide.to_string().as_bytes(), &mut 0)
@@ -122,7 +124,8 @@ impl Random {
     }
 
     fn pick(&mut self, words: &'static str) -> &'static str {
-        words.split_whitespace().nth(self.below(words.split_whitespace().count())).expect("a word")
+        let words = Vec::from_iter(words.split_ascii_whitespace());
+        words[self.below(words.len())]
     }
 
     fn json(&mut self, values: &'static str) -> Value {
@@ -134,10 +137,12 @@ impl Random {
     }
 
     fn document(&mut self, depth: usize) -> Value {
+        static LEAVES: LazyLock<Vec<Value>> = LazyLock::new(|| {
+            let all = r#"[null,true,false,0,0.5,1,1.0,1.5,2,3,4,"","a","b","ab","aab",[],{}]"#;
+            serde_json::from_str(all).expect("JSON")
+        });
         match self.below(if depth == 0 { 1 } else { 4 }) {
-            0 | 1 => {
-                self.json(r#"null true false 0 0.5 1 1.0 1.5 2 3 4 "" "a" "b" "ab" "aab" [] {}"#)
-            }
+            0 | 1 => LEAVES[self.below(LEAVES.len())].clone(),
             2 => self.some(1, |it| it.document(depth - 1)),
             _ => self.some(1, |it| (it.pick("a b ab"), it.document(depth - 1))),
         }
@@ -308,7 +313,7 @@ fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
         let compile =
             |schema| Schema::compile(schema, 1 << 16, false).map(|compiled| (schema, compiled));
         let (Ok(old), Ok(new), true) = (compile(&old), compile(&new), old != new) else { continue };
-        let documents = Vec::from_iter((0..60).map(|_| random.document(2)));
+        let documents = LazyCell::new(|| Vec::from_iter((0..60).map(|_| random.document(2))));
         for (narrow, wide) in [(&old, &new), (&new, &old)] {
             if let Err(obstacle) = subset(narrow.0, wide.0) {
                 if let Some(text) = obstacle.counterexample {
@@ -323,7 +328,7 @@ fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
                 continue;
             }
             accepted += 1;
-            for document in &documents {
+            for document in documents.iter() {
                 let (was, is) = (narrow.1.is_valid(document), wide.1.is_valid(document));
                 assert!(is || !was, "seed {seed}: {document} fits {} but not {}", narrow.0, wide.0);
                 (valid, widened) = (valid + u64::from(was), widened + u64::from(is && !was));
