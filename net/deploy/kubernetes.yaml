@@ -89,7 +89,7 @@ spec:
                   matchLabels: {app: holdfast}
       containers:
         - name: holdfast
-          image: holdfast:0.1.4
+          image: holdfast:0.1.5
           imagePullPolicy: IfNotPresent
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"250m","memory":"256Mi"}}
           securityContext:
