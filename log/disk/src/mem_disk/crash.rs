@@ -3,6 +3,7 @@
 use super::SECTOR;
 use super::image::{File, Image, Node};
 use super::names::{NameOp, depends_on, replay};
+use super::zeros::resize_zeroed;
 use crate::disk::parent;
 use crate::rng::SplitMix64;
 use std::collections::BTreeMap;
@@ -181,7 +182,7 @@ fn survive_file(path: &str, file: &mut File, loss: &mut dyn PowerLoss) {
     let newest = loss.file(path, touched.len(), differs);
     let len = if differs && newest { file.now.len() } else { file.durable.len() };
     let mut after = file.durable.to_vec();
-    after.resize(len, 0);
+    resize_zeroed(&mut after, len);
     touched.sort_unstable();
     for sector in touched {
         let from = sector * SECTOR;

@@ -2,6 +2,7 @@
 
 use super::names::{self, NameOp};
 use super::rot::WriteFault;
+use super::zeros::resize_zeroed;
 use super::{DiskCounts, Op, OpCounts, SECTOR};
 use crate::Mode;
 use crate::disk::parent;
@@ -121,7 +122,7 @@ impl File {
     fn flush(&mut self) {
         let Self { now, durable, state, touched, middle, .. } = self;
         let durable = Arc::make_mut(durable);
-        durable.resize(now.len(), 0);
+        resize_zeroed(durable, now.len());
         // Neighbours are copied together.
         let mut run = 0..0;
         let mut copy = |run: &std::ops::Range<usize>| {
@@ -681,12 +682,12 @@ impl Image {
         file.touch(start.min(len) / SECTOR, (end - 1) / SECTOR);
         let now = Arc::make_mut(&mut file.now);
         if start >= len {
-            now.resize(start, 0);
+            resize_zeroed(now, start);
             now.extend_from_slice(data);
             return Ok(());
         }
         if end > len {
-            now.resize(end, 0);
+            resize_zeroed(now, end);
         }
         now[start..end].copy_from_slice(data);
         Ok(())
@@ -706,7 +707,8 @@ impl Image {
         if low < high {
             file.touch(low / SECTOR, (high - 1) / SECTOR);
         }
-        Arc::make_mut(&mut file.now).resize(new, 0);
+        let now = Arc::make_mut(&mut file.now);
+        resize_zeroed(now, new);
         file.holes.extend(holes);
         file.truncate_holes();
         if new <= old {

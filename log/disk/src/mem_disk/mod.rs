@@ -43,6 +43,7 @@ mod points;
 mod rot;
 #[cfg(test)]
 mod tests;
+mod zeros;
 
 use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;

@@ -11,6 +11,7 @@
 use super::crash::{SectorFate, fate_bytes, kept_is_legal, survive};
 use super::image::{File, Image, Ino, Node, mix};
 use super::names::replay;
+use super::zeros::resize_zeroed;
 use super::{MemDisk, Op, PowerLoss, RandomLoss, SECTOR};
 use crate::disk::parent;
 use crate::rng::SplitMix64;
@@ -314,7 +315,7 @@ impl Outcome<'_> {
                 continue;
             }
             let mut bytes = file.durable.to_vec();
-            bytes.resize(*len, 0);
+            resize_zeroed(&mut bytes, *len);
             for (sector, content) in sectors {
                 let from = sector * SECTOR;
                 let to = (from + SECTOR).min(*len);
