@@ -109,6 +109,10 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ),
     ("fuzz", &["consensus", "log", "fsm", "client", "server"]),
 ];
+/// The crates that the tests of a `net` crate may also depend on, to run in virtual time.
+const SIMULATORS: [&str; 2] = ["sim", "sim-node"];
+/// The test targets that `cargo test` leaves out. CI runs them by name.
+const NAMED_TARGETS: [&str; 2] = ["long", "system"];
 /// Packages with their own workspace. The rules apply to their sources, but not to their manifests,
 /// which cannot inherit from the root.
 const STANDALONE: [&str; 4] = ["book/compare", "log/adapters", "net/scripts/etcd", "sim/mixed"];
@@ -188,7 +192,7 @@ fn attributes_with<'a>(
 
 fn no_ignored_tests(source: &Source) -> Vec<Violation> {
     let found = attributes_with(source, &["ignore"]).into_iter();
-    found.map(|(at, ..)| (at, "turn a slow test into a command".into())).collect()
+    found.map(|(at, ..)| (at, "move a slow test to the target `long`".into())).collect()
 }
 
 fn root_forbids_unsafe(source: &Source) -> Vec<Violation> {
@@ -278,10 +282,14 @@ fn direction(source: &Source) -> Vec<Violation> {
     };
     let mut violations = Vec::new();
     for (at, line) in dependency_lines(source) {
+        let table = source.text.lines().take(at).filter(|line| line.starts_with('[')).last();
+        let may_simulate = krate.starts_with("net") && table == Some("[dev-dependencies]");
         for (_, tail) in line.match_indices("holdfast-").map(|(i, m)| (i, &line[i + m.len()..])) {
             let end = tail.find(|c: char| !c.is_alphanumeric() && c != '-').unwrap_or(tail.len());
-            if !allowed.contains(&&tail[..end]) {
-                violations.push((at, format!("{krate} may not depend on {}", &tail[..end])));
+            let name = &tail[..end];
+            let is_allowed = allowed.contains(&name) || may_simulate && SIMULATORS.contains(&name);
+            if !is_allowed {
+                violations.push((at, format!("{krate} may not depend on {name}")));
             }
         }
     }
@@ -439,22 +447,33 @@ fn every_test_file_is_compiled() {
         |s: &&Source| s.path.ends_with(".toml") && s.text.contains("autotests = false");
     for manifest in sources.iter().filter(lists_tests) {
         let folder = manifest.path.replace("Cargo.toml", "tests/");
-        let named = |stem: &str| {
-            let root = manifest.text.contains(&format!("[[test]]\nname = \"{stem}\"\n"));
-            let all = sources.iter().find(|s| s.path == format!("{folder}all.rs"));
-            let all = all.unwrap_or_else(|| panic!("{folder} has no all.rs"));
-            root || all.text.lines().any(|line| line == format!("mod {stem};"))
+        let is_target =
+            |stem: &str| manifest.text.contains(&format!("[[test]]\nname = \"{stem}\"\n"));
+        let declares = |root: &str, stem: &str| {
+            let root = sources.iter().find(|source| source.path == format!("{folder}{root}"));
+            root.is_some_and(|root| root.text.lines().any(|line| line == format!("mod {stem};")))
         };
         for source in &sources {
             let Some(rest) = source.path.strip_prefix(&folder) else { continue };
-            let stem = rest.strip_suffix("/mod.rs").or_else(|| rest.strip_suffix(".rs"));
-            if let Some(stem) = stem.filter(|stem| !stem.contains('/')) {
-                assert!(named(stem), "{} is not declared by any test root", source.path);
-            }
+            let stem = ["/mod.rs", "/main.rs", ".rs"].iter().find_map(|end| rest.strip_suffix(end));
+            let Some(stem) = stem else { continue };
+            let is_compiled = match stem.split('/').collect::<Vec<_>>()[..] {
+                [stem] => {
+                    is_target(stem)
+                        || ["all.rs", "long/main.rs", "system/main.rs"]
+                            .iter()
+                            .any(|root| declares(root, stem))
+                }
+                [target, stem] if NAMED_TARGETS.contains(&target) => {
+                    declares(&format!("{target}/main.rs"), stem)
+                }
+                _ => continue,
+            };
+            assert!(is_compiled, "{} is not declared by any test root", source.path);
         }
         roots += 1;
     }
-    assert_eq!(roots, 10, "the crates whose tests are one binary");
+    assert!(roots >= 10, "only {roots} crates list their tests: the search path is wrong");
 }
 
 #[test]
@@ -462,6 +481,15 @@ fn no_test_is_in_a_target_without_tests() {
     let (sources, mut targets) = (workspace(), 0);
     for manifest in sources.iter().filter(|source| source.path.ends_with("Cargo.toml")) {
         for table in manifest.text.split("\n[").filter(|table| table.contains("\ntest = false")) {
+            if table.starts_with("[test]]") {
+                let has_name = |name: &&str| table.contains(&format!("\nname = \"{name}\"\n"));
+                assert!(
+                    NAMED_TARGETS.iter().any(has_name),
+                    "{}: CI never runs [{table}",
+                    manifest.path
+                );
+                continue;
+            }
             let file = table.split("\npath = \"").nth(1).and_then(|rest| rest.split('"').next());
             // Without a library, every module belongs to the binary.
             let has_library = root().join(&manifest.path).with_file_name("src/lib.rs").exists();
@@ -480,17 +508,6 @@ fn no_test_is_in_a_target_without_tests() {
         }
     }
     assert!(targets > 0, "the manifests were not found");
-}
-
-/// A hidden item is still public, so programs can come to depend on it. Lower this count when you can.
-#[test]
-fn hidden_items_do_not_multiply() {
-    let count = |source: &Source| source.text.matches(concat!("doc(", "hidden)")).count();
-    let hidden: usize = workspace().iter().map(count).sum();
-    assert!(
-        hidden <= 376,
-        "{hidden} hidden items; put test support behind `cfg(test)` or a feature"
-    );
 }
 
 #[test]

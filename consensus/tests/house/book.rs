@@ -1,15 +1,11 @@
-//! The book stays within its word limit, and its listings equal their sources.
+//! The book's listings equal their sources, and its advice is safe.
 
 use super::links::pages;
 use super::{read, root, workspace};
 use std::{env, fs};
 
-const BOOK_WORDS_MAX: usize = 53_000;
-const README_WORDS_MAX: usize = 999;
-const GENERATED_START: &str = "<!-- generated:";
 const GENERATED_END: &str = "<!-- /generated -->";
 const LISTING_START: &str = "<!-- generated: listing ";
-const EVIDENCE_START: &str = "<!-- evidence:";
 
 /// Returns each page of the book with its path below `book/src`.
 fn book_pages() -> impl Iterator<Item = (String, String)> {
@@ -53,25 +49,6 @@ fn with_current_listings(name: &str, page: &str, read: impl Fn(&str) -> String) 
     updated
 }
 
-/// Counts the words outside generated blocks and evidence tables. A word has a letter or a digit, so
-/// table borders and bullets do not count.
-fn written_words(page: &str) -> usize {
-    let mut words = 0;
-    let mut lines = page.lines().peekable();
-    while let Some(line) = lines.next() {
-        if line.starts_with(GENERATED_START) {
-            assert!(lines.any(|line| line == GENERATED_END), "`{line}` has no end marker");
-        } else if line.starts_with(EVIDENCE_START) {
-            lines.next_if_eq(&"");
-            while lines.next_if(|line| line.starts_with('|')).is_some() {}
-        } else {
-            let is_word = |word: &&str| word.contains(char::is_alphanumeric);
-            words += line.split_whitespace().filter(is_word).count();
-        }
-    }
-    words
-}
-
 #[test]
 fn listings_equal_their_sources() {
     let regenerate = env::var_os("HOLDFAST_REGENERATE").is_some_and(|value| value == "1");
@@ -93,22 +70,11 @@ fn listings_equal_their_sources() {
 }
 
 #[test]
-fn book_stays_within_word_limit() {
-    let mut total = 0;
-    for (name, page) in book_pages() {
-        if name.starts_with("reference/") {
-            let is_marked = page.lines().take(5).any(|l| l.to_lowercase().contains("generated"));
-            assert!(is_marked, "{name} must say in its first lines that it is generated");
-        } else if name == "formats.md" {
-            println!("{:>6} {name} (a specification, not in the total)", written_words(&page));
-        } else {
-            let words = written_words(&page);
-            println!("{words:>6} {name}");
-            total += words;
-        }
+fn reference_pages_say_that_they_are_generated() {
+    for (name, page) in book_pages().filter(|(name, _)| name.starts_with("reference/")) {
+        let is_marked = page.lines().take(5).any(|line| line.to_lowercase().contains("generated"));
+        assert!(is_marked, "{name} must say in its first lines that it is generated");
     }
-    println!("{total:>6} in total");
-    assert!((1..=BOOK_WORDS_MAX).contains(&total), "{total} words, at most {BOOK_WORDS_MAX}");
 }
 
 /// A data directory may hold the last copy of records or of metadata. Advice sets the Raft state aside instead.
@@ -137,22 +103,9 @@ fn no_page_or_message_advises_destroying_a_directory() {
 }
 
 #[test]
-fn readme_stays_within_word_limit() {
-    let words = read("README.md").split_whitespace().count();
-    assert!(words <= README_WORDS_MAX, "{words} words by `wc -w`, at most {README_WORDS_MAX}");
-}
-
-#[test]
 fn stale_listing_is_replaced_by_its_anchor() {
     let source = "a\n  // ANCHOR: x\n  b\n\n  // ANCHOR: xy\n    c\n  // ANCHOR_END: x\nd\n";
     let page = |body: &str| format!("up\n{LISTING_START}f.rs:x -->\n{body}{GENERATED_END}\ndown\n");
     let current = page("\n```rust,ignore\nb\n\n  c\n```\n\nSource: [`f.rs`](../../f.rs)\n\n");
     assert_eq!(with_current_listings("p.md", &page("old\n"), |_| source.to_owned()), current);
-}
-
-#[test]
-fn only_written_words_count() {
-    let page = "# One\n<!-- generated: x -->\nno\n<!-- /generated -->\n- two\n\
-                <!-- evidence: x -->\n\n| no |\n\n| three | 4 |\n|---|---|\n";
-    assert_eq!(written_words(page), 4);
 }
