@@ -17,7 +17,7 @@ title=''
 mkdir -p $work/blocks $work/run/target $work/bin
 # A copy, because other users may be unable to read the checkout.
 install "$bin" $work/bin/holdfast
-ln -s $work/bin $work/run/target/demo
+ln -s $work/bin $work/run/target/debug
 ln -s $work/bin $work/run/target/dist
 ln -s "$(realpath "$here/../../net")" $work/run/net
 export DPKG_DEB_COMPRESSOR_LEVEL=0 # a package is made quickly
@@ -107,7 +107,7 @@ sudo() { # this is root
 curl() { command curl --no-progress-meter "$@"; }
 cargo() { # built already
   case "$*" in
-    'run --profile demo -- '*) holdfast "${@:5}" ;;
+    'run -- '*) holdfast "${@:3}" ;;
     build*) ;;
     *) command cargo "$@" ;;
   esac
