@@ -72,6 +72,8 @@ mod readiness;
 mod reference;
 mod released;
 mod released_data;
+mod released_names;
+mod released_partitions;
 mod releases;
 mod remotes;
 mod replacing;

@@ -7,7 +7,7 @@ use crate::common::{
     Cluster, Process, address, binary, command, done, eventually, holdfast, http, http_with,
     listens, metric, stderr, wait_ready,
 };
-use crate::released::Release::{self, R01fa7c2, R8d5372e, R83bf8634, Rc6d99715};
+use crate::released::Release::{self, R01fa7c2, R8d5372e, R83bf8634, R92cee12f, Rc6d99715};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -240,6 +240,12 @@ fn this_build_and_0_1_3_lead_each_other_and_exchange_snapshots() {
 }
 
 #[test]
+fn this_build_and_0_1_4_lead_each_other_and_exchange_snapshots() {
+    upgraded(R92cee12f, [Released, Released, Today]);
+    upgraded(R92cee12f, [Today, Today, Released]);
+}
+
+#[test]
 fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(program) = R8d5372e.program() else { return };
@@ -367,6 +373,11 @@ fn a_cluster_of_0_1_2_is_upgraded_under_load_without_a_failed_call() {
 #[test]
 fn a_cluster_of_0_1_3_is_upgraded_under_load_without_a_failed_call() {
     upgraded_without_a_failed_call(R83bf8634);
+}
+
+#[test]
+fn a_cluster_of_0_1_4_is_upgraded_under_load_without_a_failed_call() {
+    upgraded_without_a_failed_call(R92cee12f);
 }
 
 fn upgraded_without_a_failed_call(release: Release) {

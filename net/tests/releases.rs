@@ -5,7 +5,7 @@ use crate::common::{
     Cluster, PATIENCE, binary, command, done, fed, get_json, http, http_with, json, stderr, stdout,
 };
 use crate::history::parsed;
-use crate::released::Release::{self, R01fa7c2, R83bf8634, Rc6d99715};
+use crate::released::Release::{self, R01fa7c2, R83bf8634, R92cee12f, Rc6d99715};
 use crate::released::{self, acknowledged};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -85,7 +85,12 @@ fn response_to(read: &Value, port: u16, token: &str) -> Value {
 
 /// Checks the reads in `file` that `applies` selects, and every acknowledged write, at one node. Returns an
 /// administrator's header.
-fn serves(dir: &Path, file: &str, port: u16, applies: impl Fn(&Value) -> bool) -> String {
+pub(crate) fn serves(
+    dir: &Path,
+    file: &str,
+    port: u16,
+    applies: impl Fn(&Value) -> bool,
+) -> String {
     let endpoint = format!("http://127.0.0.1:{port}");
     let login = ["login", "alice", "--print", "--endpoint", &endpoint, "--timeout", "60"];
     let token = done(&fed(dir, &login, "not-a-secret-1\n"));
@@ -161,16 +166,26 @@ fn the_data_directories_of_0_1_2_open_with_all_their_content() {
     directories_open(Rc6d99715, |_, _, _| ());
 }
 
-#[test]
-fn the_data_directories_of_0_1_3_open_with_all_their_content() {
-    directories_open(R83bf8634, |dir, port, authorization| {
+/// Like [`directories_open`], and then uses the fixture's expired broker lease and its backup token.
+fn directories_open_with_lease(release: Release, fence: u64) {
+    directories_open(release, |dir, port, authorization| {
         let text = |file| std::fs::read_to_string(dir.join(file)).expect("the fixture has it");
         let (path, body) = ("/v1/brokers/n2/heartbeat", text("heartbeat.json"));
         let restored = parsed(http_with(port, "POST", path, &[authorization], body.as_bytes()));
-        assert_eq!(restored["fence"], 74, "the expired lease is restored");
+        assert_eq!(restored["fence"], fence, "the expired lease is restored");
         let export = format!("export {} --json", dir.join("new.image").display());
         output_of(&export, port, text("backup.token").trim());
     });
+}
+
+#[test]
+fn the_data_directories_of_0_1_3_open_with_all_their_content() {
+    directories_open_with_lease(R83bf8634, 74);
+}
+
+#[test]
+fn the_data_directories_of_0_1_4_open_with_all_their_content() {
+    directories_open_with_lease(R92cee12f, 102);
 }
 
 #[test]
@@ -201,6 +216,13 @@ fn an_image_exported_by_0_1_2_is_imported() {
 fn both_kinds_of_backup_of_0_1_3_are_imported() {
     for file in ["state.image", "etcdctl.snapshot"] {
         image_is_imported(R83bf8634, file, |read| read["imported"] == true);
+    }
+}
+
+#[test]
+fn both_kinds_of_backup_of_0_1_4_are_imported() {
+    for file in ["state.image", "etcdctl.snapshot"] {
+        image_is_imported(R92cee12f, file, |read| read["imported"] == true);
     }
 }
 
@@ -254,7 +276,7 @@ fn interfaces(program: &dyn Fn() -> Command) -> BTreeSet<String> {
 #[test]
 fn every_released_command_flag_route_and_metric_still_exists() {
     let current = interfaces(&binary);
-    for release in [R01fa7c2, Rc6d99715, R83bf8634] {
+    for release in [R01fa7c2, Rc6d99715, R83bf8634, R92cee12f] {
         let Some(program) = release.program() else { return };
         let released = interfaces(&|| command(&program));
         for sample in ["kv put --endpoint", "get /v1/watch", "# TYPE holdfast_is_leader gauge"] {

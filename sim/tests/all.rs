@@ -16,6 +16,7 @@ mod losses;
 mod own;
 mod playground;
 mod rebase;
+mod released_experiment;
 mod scenarios;
 mod script;
 mod steps;

@@ -27,6 +27,8 @@ pub(crate) enum Release {
     Rc6d99715,
     /// 0.1.3
     R83bf8634,
+    /// 0.1.4
+    R92cee12f,
 }
 
 impl Release {
@@ -36,6 +38,7 @@ impl Release {
             Self::R01fa7c2 => "01fa7c2",
             Self::Rc6d99715 => "c6d99715",
             Self::R83bf8634 => "83bf8634",
+            Self::R92cee12f => "92cee12f",
         }
     }
 
@@ -50,7 +53,7 @@ impl Release {
     /// Its binary: the one that `.ci/released/build` made, or `COMMIT/holdfast.xz` in the directory that
     /// `RELEASED_BINARIES` names, which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
     pub(crate) fn program(self) -> Option<PathBuf> {
-        static FOUND: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
+        static FOUND: [OnceLock<Option<PathBuf>>; 5] = [const { OnceLock::new() }; 5];
         let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
         if found.is_none() {
             let commit = self.commit();

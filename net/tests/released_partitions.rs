@@ -1,0 +1,86 @@
+//! Nodes of release 0.1.4 start with their own settings, and keep the records and the losses of their partitions.
+
+use crate::common::{Cluster, address, binary, eventually, http_with};
+use crate::released::Release::R92cee12f;
+use crate::releases::serves;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The ports of n1 in the fixture's configuration files. Those of the other nodes follow them.
+const HTTP_BASE: u16 = 28_000;
+const PEER_BASE: u16 = 28_100;
+const IMPORTED: u16 = 4;
+
+/// Unpacks the fixture, and starts these nodes with its configuration files, on free ports.
+pub(crate) fn start(dir: &Path, nodes: &[u16]) -> Cluster {
+    R92cee12f.unpack("cluster.tar.xz", dir);
+    let mut cluster = Cluster::new(&dir.join("run"));
+    for &node in nodes {
+        let file = cluster.data(node).with_extension("toml");
+        let mut text = fs::read_to_string(&file).expect("the fixture has it");
+        // The marker keeps a new address from being replaced again.
+        text = text.replace("127.0.0.1:", "@").replace("@DIR@", &cluster.dir.to_string_lossy());
+        for &member in nodes {
+            text = text
+                .replace(&format!("@{}", HTTP_BASE + member), &address(cluster.port + member))
+                .replace(&format!("@{}", PEER_BASE + member), &cluster.peer(member));
+        }
+        if node == 0 {
+            // Only the `accept` lines connect n1 with the others.
+            text = text.replace("peer1.token", "peer0.token");
+        }
+        fs::write(file, text).expect("written");
+        cluster.start(node, binary(), &["--election-min-ms", "2000"]);
+    }
+    nodes.iter().for_each(|node| cluster.ready(*node));
+    cluster
+}
+
+/// The directory of a topic's only partition.
+fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
+    let entries = fs::read_dir(data.join("data/topics")).expect("a directory");
+    let mut paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.find(|path| path.to_string_lossy().ends_with(&format!("-{topic}")))
+}
+
+fn assert_record(data: &Path, topic: &str) {
+    let file = partition(data, topic).expect(topic).join("records");
+    assert_eq!(fs::read_to_string(file).expect(topic), format!("of {topic}\n"));
+}
+
+fn wait_for_gauge(port: u16, authorization: &str, name: &str, is_expected: fn(u64) -> bool) {
+    eventually(name, || {
+        let (_, metrics) = http_with(port, "GET", "/metrics", &[authorization], b"");
+        let (_, value) = metrics.lines().find(|line| line.starts_with(name))?.rsplit_once(' ')?;
+        is_expected(value.parse().expect("a number")).then_some(())
+    });
+}
+
+#[test]
+fn the_partitions_of_0_1_4_keep_their_records_and_a_missing_one_is_not_recreated() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = start(dir.path(), &[0, 1, 2]);
+    let authorization = serves(dir.path(), "reads.json", cluster.port + 1, |_| true);
+    wait_for_gauge(cluster.port, &authorization, "holdfast_partitions_missing", |count| count == 1);
+    cluster.stop_all();
+    assert_record(&cluster.data(0), "intact");
+    assert_record(&cluster.data(1), "carried");
+    for (topic, exists) in [("emptied", true), ("late-lost", true), ("missing", false)] {
+        assert_eq!(partition(&cluster.data(0), topic).is_some(), exists, "{topic}");
+    }
+}
+
+#[test]
+fn a_cluster_that_0_1_4_imported_keeps_its_content_and_its_quarantine() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = start(dir.path(), &[IMPORTED]);
+    let port = cluster.port + IMPORTED;
+    let authorization = serves(dir.path(), "restored.json", port, |_| true);
+    wait_for_gauge(port, &authorization, "holdfast_copies_quarantined", |count| count == 1);
+    wait_for_gauge(port, &authorization, "holdfast_partitions_stranded", |count| count > 0);
+    cluster.stop(IMPORTED);
+    let data = cluster.data(IMPORTED);
+    assert_record(&data, "intact");
+    assert_record(&data, "newer");
+    assert!(data.join("before-recovery-1/store/meta.redb").exists());
+}
