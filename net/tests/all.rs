@@ -25,6 +25,7 @@ mod conventions;
 mod damage;
 mod disaster;
 mod disks;
+mod documentation;
 mod endpoints;
 mod etcd;
 mod etcd_access;

@@ -9,6 +9,8 @@ use holdfast::ErrorKind;
 use holdfast::broker::{Batch, Builder, Link, Node, Partition, Records, Schemas, State, TopicId};
 use std::{io, path::Path, time::Duration};
 
+const HEARTBEAT: Duration = Duration::from_millis(50);
+
 pub(crate) struct Broker {
     pub(crate) node: Node,
     pub(crate) files: Files,
@@ -40,6 +42,7 @@ impl Broker {
             .initial_members(args.initial_members.clone())
             .bootstrap(args.cluster_state == "new")
             .http_addr(&args.http_addr)
+            .timing(HEARTBEAT, Duration::from_millis(args.election_min_ms))
             .timeout(Duration::from_secs(2))
             .start(Mover(files.clone(), peers.clone()))
             .await?;

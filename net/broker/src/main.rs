@@ -56,6 +56,9 @@ struct Args {
     /// `new` lets an empty node bootstrap a cluster
     #[arg(long, default_value = "existing", value_parser = ["new", "existing"])]
     cluster_state: String,
+    /// The shortest election timeout
+    #[arg(long, default_value_t = 150)]
+    election_min_ms: u64,
     /// With `off` the broker trusts its local replica and LOSES RECORDS
     #[arg(long, value_enum, default_value = "on")]
     guard: Guard,

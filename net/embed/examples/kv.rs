@@ -8,10 +8,10 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Kv(BTreeMap<String, String>);
+pub(crate) struct Kv(pub(crate) BTreeMap<String, String>);
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Command {
+pub(crate) enum Command {
     Set { key: String, value: String },
 }
 
@@ -73,23 +73,3 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 // ANCHOR_END: server
-
-// ANCHOR: test
-#[test]
-fn kv_survives_every_fault() {
-    use holdfast::sim::Simulation;
-
-    Simulation::of_app::<Kv>(|random| Command::Set {
-        key: random.pick(&["color", "shape", "size"]).to_owned(),
-        value: random.below(1000).to_string(),
-    })
-    .invariant("each key is stored once", |kv| kv.0.len() <= 3)
-    // The model is a list of all writes. The reply to a write is the key's previous value.
-    .model(Vec::<(String, String)>::new(), |writes, Command::Set { key, value }| {
-        let previous = writes.iter().rfind(|(k, _)| k == key).map(|(_, v)| v.clone());
-        writes.push((key.clone(), value.clone()));
-        previous
-    })
-    .run();
-}
-// ANCHOR_END: test

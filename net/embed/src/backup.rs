@@ -83,21 +83,7 @@ impl Builder {
     /// Log time and remembered request ids continue from the backup. The [index](crate::Context::index) jumps ahead
     /// with the time, so with a correct clock it also exceeds the indexes that were lost.
     ///
-    #[doc = example!(
-        "let file = directory.path().join(\"counter.backup\");",
-        "host.execute(&5).await?;",
-        "host.backup(&file).await?;",
-        "host.stop().await?;",
-        "",
-        "let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
-        "let host = holdfast::Builder::new(\"n1\", directory.path().join(\"restored\"))",
-        "    .initial_members([(\"n1\", peers.local_addr()?)])",
-        "    .restore_from(&file)",
-        "    .start::<Counter>(peers)",
-        "    .await?;",
-        "host.ready().await?;",
-        "assert_eq!(host.execute(&1).await?, 6);",
-    )]
+    #[doc = example!("restore_from")]
     pub fn restore_from(self, path: impl Into<PathBuf>) -> Self {
         Self { inner: self.inner.restore_from(path.into()), ..self }
     }
@@ -126,17 +112,7 @@ impl Builder {
     /// lost.** Indexes jump as in [`Builder::restore_from`]. The old files are kept in `before-recovery-N` in the data
     /// directory. If the call is interrupted, repeat it.
     ///
-    #[doc = example!(
-        "host.execute(&5).await?;",
-        "host.stop().await?;",
-        "",
-        "let builder = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\"));",
-        "println!(\"recovered through {}\", builder.recover::<Counter>().await?);",
-        "# let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
-        "let host = builder.start::<Counter>(peers).await?;",
-        "host.ready().await?;",
-        "assert_eq!(host.execute(&1).await?, 6);",
-    )]
+    #[doc = example!("recover")]
     ///
     /// # Errors
     /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, corrupt
@@ -159,11 +135,7 @@ impl Builder {
     /// Nothing is removed, and other files stay in place. Returns that folder, or `None` if there was no state. If the
     /// call is interrupted, repeat it.
     ///
-    #[doc = example!(
-        "host.stop().await?;",
-        "let builder = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\"));",
-        "assert!(builder.set_aside().await?.is_some());",
-    )]
+    #[doc = example!("set_aside")]
     ///
     /// # Errors
     /// [`ErrorKind::Storage`] if the member is running, or the disk fails.

@@ -1,4 +1,4 @@
-//! The application of this crate's documentation tests. They share it, so that a host is compiled only once.
+//! The application of this crate's documentation tests.
 
 use crate::{App, Context};
 

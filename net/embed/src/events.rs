@@ -19,10 +19,7 @@ impl<A: App> Host<A> {
     /// The predicate runs like [`Host::read_stale`], and again after commands are applied. It may miss a state that lasts
     /// only briefly, and the state may have changed again on return.
     ///
-    #[doc = example!(
-        "let (reached, added) = tokio::join!(host.wait_for(|counter| counter.0 >= 5), host.execute(&7));",
-        "assert_eq!((reached, added), (Ok(()), Ok(7)));",
-    )]
+    #[doc = example!("wait_for")]
     ///
     /// # Errors
     /// This member has stopped.
@@ -49,12 +46,7 @@ impl<A: App> Host<A> {
 
     /// Reads the state like [`Host::read`], and follows exactly the commands that are applied after that state.
     ///
-    #[doc = example!(
-        "let (start, mut commands) = host.subscribe(|counter| counter.0).await?;",
-        "host.execute(&5).await?;",
-        "let applied = commands.next().await?;",
-        "assert_eq!(applied.reply, start + applied.command);",
-    )]
+    #[doc = example!("subscribe")]
     ///
     /// # Errors
     /// As [`Host::read`].

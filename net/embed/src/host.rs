@@ -64,7 +64,7 @@ impl<A: App> Host<A> {
     /// Commits a command, and returns its reply once it is applied here. It takes effect at most once.
     /// A member that lags returns the leader's reply after three seconds, at the timeout, or when it stops.
     ///
-    #[doc = example!("assert_eq!(host.execute(&5).await?, 5);", "assert_eq!(host.execute(&5).await?, 10);")]
+    #[doc = example!("execute")]
     ///
     /// # Errors
     /// After [`ErrorKind::Unknown`] the command may still take effect. Use [`Host::execute_once`] to retry safely.
@@ -75,10 +75,7 @@ impl<A: App> Host<A> {
     /// Like [`Host::execute`], but a retry with the same id, on any member, returns the first reply instead of running
     /// again. The cluster remembers the id for [`App::RETRY_WINDOW`].
     ///
-    #[doc = example!(
-        "assert_eq!(host.execute_once(\"order-17\", &5).await?, 5);",
-        "assert_eq!(host.execute_once(\"order-17\", &5).await?, 5);",
-    )]
+    #[doc = example!("execute_once")]
     ///
     /// # Errors
     /// [`ErrorKind::Conflict`] if a different command with this id has taken effect, for example one with an earlier
@@ -102,7 +99,7 @@ impl<A: App> Host<A> {
     /// A linearizable read: `reader` sees every command that was committed before the call. It runs on a blocking thread,
     /// and this member applies no command meanwhile.
     ///
-    #[doc = example!("host.execute(&5).await?;", "assert_eq!(host.read(|counter| counter.0).await?, 5);")]
+    #[doc = example!("read")]
     ///
     /// # Errors
     /// No quorum confirmed the read in time.

@@ -11,14 +11,7 @@ impl<A: App> Host<A> {
     /// Waits, without a timeout, until this member leads and has applied every command of earlier terms. It returns at
     /// once while that holds.
     ///
-    #[doc = example!(
-        "let leadership = host.leadership().await?;",
-        "let timer = async {",
-        "    tokio::time::sleep(std::time::Duration::from_millis(10)).await;",
-        "    host.execute(&1).await",
-        "};",
-        "assert_eq!(leadership.run_until_lost(timer).await, Some(Ok(1)));",
-    )]
+    #[doc = example!("leadership")]
     ///
     /// # Errors
     /// This member has stopped.

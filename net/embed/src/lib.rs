@@ -1,35 +1,7 @@
 //! Replicate a Rust type with Raft.
 //!
-//! ```
-//! use holdfast::{App, Builder, Context};
-//!
-//! #[derive(Default, serde::Serialize, serde::Deserialize)]
-//! struct Counter(u64);
-//!
-//! impl App for Counter {
-//!     type Command = u64;
-//!     type Reply = u64;
-//!
-//!     fn apply(&mut self, amount: u64, _: &Context) -> u64 {
-//!         self.0 = self.0.saturating_add(amount);
-//!         self.0
-//!     }
-//! }
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let directory = tempfile::tempdir()?;
-//!     let peers = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-//!     let host = Builder::new("n1", directory.path())
-//!         .initial_members([("n1", peers.local_addr()?)])
-//!         .bootstrap(true)
-//!         .start::<Counter>(peers)
-//!         .await?;
-//!     host.ready().await?;
-//!     assert_eq!(host.execute(&40).await?, 40);
-//!     assert_eq!(host.read(|counter| counter.0).await?, 40);
-//!     Ok(host.stop().await?)
-//! }
+//! ```no_run
+#![doc = include_str!("example.rs")]
 //! ```
 //!
 //! Holdfast provides the log, the transport, snapshots and crash recovery. Your program serves its own clients.
@@ -55,21 +27,14 @@
 //! - `schemas`: a broker's node accepts JSON Schemas for its topics.
 #![forbid(unsafe_code)]
 
-/// Wraps lines in a documentation test that has a `host` of a `Counter`, its `address` and its `directory`.
+/// Shows a file of `snippets` as an example. The system tests run it.
 macro_rules! example {
-    ($($line:literal),* $(,)?) => {
+    ($name:literal) => {
         concat!(
-            "```\n",
-            "# use holdfast::doctests::Counter;\n",
-            "# #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {\n",
-            "# let directory = tempfile::tempdir()?;\n",
-            "# let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;\n",
-            "# let address = peers.local_addr()?;\n",
-            "# let host = holdfast::Builder::new(\"n1\", directory.path().join(\"n1\")).bootstrap(true)\n",
-            "#   .initial_members([(\"n1\", address)]).start::<Counter>(peers).await?;\n",
-            "# host.ready().await?;\n",
-            $($line, "\n",)*
-            "# Ok(host.stop().await?) }\n",
+            "```no_run\n",
+            "# use holdfast::{Builder, Host, doctests::Counter};\n",
+            "# use std::{error::Error, net::SocketAddr, path::Path};\n",
+            include_str!(concat!("snippets/", $name, ".rs")),
             "```",
         )
     };

@@ -12,18 +12,7 @@ impl<A: App> Host<A> {
     ///
     /// Like every membership change, it works on any member and continues when the leader changes.
     ///
-    #[doc = example!(
-        "let peers = tokio::net::TcpListener::bind(\"127.0.0.1:0\").await?;",
-        "let second = holdfast::Builder::new(\"n2\", directory.path().join(\"n2\"))",
-        "    .initial_members([(\"n1\", address)])",
-        "    .start::<Counter>(peers)",
-        "    .await?;",
-        "host.join(\"n2\").await?;",
-        "second.transfer(\"n2\").await?;",
-        "second.remove(\"n1\").await?;",
-        "assert_eq!(second.status().members.len(), 1);",
-        "# second.stop().await?;",
-    )]
+    #[doc = example!("join")]
     ///
     /// # Errors
     /// - [`ErrorKind::Unknown`] if the change is not complete in time. It is safe to retry, which continues it.
@@ -63,7 +52,7 @@ impl<A: App> Host<A> {
 
     /// Makes the voter `name` the leader. Commands wait during the transfer.
     ///
-    #[doc = example!("host.transfer(\"n1\").await?;", "assert!(host.transfer(\"n9\").await.is_err());")]
+    #[doc = example!("transfer")]
     ///
     /// # Errors
     /// As [`Host::join`]. [`ErrorKind::Invalid`] if `name` is not a voter.

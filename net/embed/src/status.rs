@@ -131,7 +131,7 @@ pub enum Role {
 impl<A: App> Host<A> {
     /// The latest status. It needs no quorum, and may lag behind a call that has just returned.
     ///
-    #[doc = example!("let status = host.status();", "assert!(status.is_ready());", "assert_eq!(status.leader.as_deref(), Some(\"n1\"));")]
+    #[doc = example!("status")]
     #[must_use]
     pub fn status(&self) -> Status {
         Status { version: self.inner.view().summary().version(), ..Status::of(self.inner.core()) }
@@ -141,7 +141,7 @@ impl<A: App> Host<A> {
     /// `holdfast_is_leader`, `holdfast_leader_known`, `holdfast_term`, `holdfast_commit_index` and
     /// `holdfast_last_applied_index`. Of these, a node that has not joined yet has only the first.
     ///
-    #[doc = example!("assert!(host.metrics().lines().any(|line| line == \"holdfast_is_leader 1\"));")]
+    #[doc = example!("metrics")]
     #[must_use]
     pub fn metrics(&self) -> String {
         self.inner.core().embedded_metrics()

@@ -1,14 +1,13 @@
-//! The tests of the public API, in one binary.
+//! The examples are as short as the book says.
 #![forbid(unsafe_code)]
 
-mod backup;
-mod cluster;
-mod commands;
-mod events;
-mod lab;
-mod members;
-mod processes;
-mod queue;
-mod releases;
-mod tutorial;
-mod upgrades;
+#[test]
+fn the_server_has_fewer_than_80_lines() {
+    let lines = include_str!("../examples/kv.rs").lines();
+    assert!(lines.take_while(|line| !line.contains("ANCHOR_END")).count() < 80);
+}
+
+#[test]
+fn the_queue_has_fewer_than_200_lines() {
+    assert!(include_str!("../examples/queue.rs").lines().count() < 200);
+}

@@ -151,10 +151,12 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{PeerAddress, Peers, samples};
+    use crate::peer::{PeerAddress, PeerTimeouts, Peers, Setup, samples};
     use std::sync::Arc;
     use std::time::Duration;
     use tokio::net::TcpListener;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
 
     #[test]
     fn boot_and_url_distinguish_processes_without_an_id() {
@@ -171,7 +173,14 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let me = samples::hello(name, member, 7);
-        (Peers::start(listener, me, dials, None, Arc::default(), Arc::new(|_| {})), address)
+        let pace = PeerTimeouts {
+            connect: PATIENCE,
+            handshake: PATIENCE,
+            silent: PATIENCE,
+            ..PeerTimeouts::default()
+        };
+        let setup = Setup { listed: dials, pace, ..Setup::default() };
+        (Peers::start_with(listener, me, setup, Arc::default(), Arc::new(|_| {})), address)
     }
 
     #[tokio::test]
@@ -185,7 +194,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(Duration::from_secs(60), connected).await.expect("the member connects");
+        timeout(PATIENCE, connected).await.expect("the member connects");
         let peer = n1.shared.peer("n2").expect("it is dialled");
         let rejected =
             dial::open_unless_clone(&n1.shared, &peer, &second, SendLane::Bulk).await.err();

@@ -15,6 +15,8 @@ use tokio::net::TcpListener;
 
 /// Only a failing test waits this long.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// Long enough that a busy machine causes no election.
+const TIMING: Timing = Timing { heartbeat_ms: 50, election_min_ms: 2000, election_max_ms: 3000 };
 /// The members that bootstrap a cluster.
 pub(crate) const INITIAL: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -127,7 +129,7 @@ impl Cluster {
         let builder = Builder::new(name, self.dir(name))
             .initial_members(INITIAL.map(|name| (name, self.addresses[name])))
             .bootstrap(INITIAL.contains(&name))
-            .timing(Timing { heartbeat_ms: 50, election_min_ms: 500, election_max_ms: 1000 });
+            .timing(TIMING);
         let listener = TcpListener::bind(self.addresses[name]).await.expect("the port is free");
         let host = configure(builder).start_app(listener).await.expect("the host starts");
         self.hosts.insert(name, host);

@@ -7,6 +7,7 @@
 use crate::cluster::Cluster;
 use serde_json::{Value, json};
 use std::fs;
+use std::time::Duration;
 
 const LOSSES: [&str; 4] = ["orphan-sweep", "stale-cursor", "discarded-records", "fresh-leader"];
 /// The number of acknowledged records in each scenario.
@@ -14,6 +15,8 @@ const ACKNOWLEDGED: [usize; 4] = [20, 60, 20, 60];
 /// Backlog sizes that keep the store busy after a start. The next is tried if n1 catches up too
 /// fast.
 const BACKLOGS: [usize; 4] = [600, 1800, 5400, 16_200];
+/// An election must end before n1 has applied its backlog.
+const ELECTION: Duration = Duration::from_millis(150);
 const STORE: &str = "store/meta.redb";
 
 struct Play {
@@ -27,7 +30,8 @@ struct Play {
 
 impl Play {
     fn open(guard: bool, backlog: usize) -> Self {
-        let mut cluster = Cluster::new(if guard { "on" } else { "off" });
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut cluster = Cluster::over(dir, if guard { "on" } else { "off" }, ELECTION);
         for (child, parent) in [("retries", "orders"), ("audit", "payments")] {
             cluster.create(parent, 1);
             cluster.create(child, 2);

@@ -1,5 +1,6 @@
 //! The library's API, with nodes in this process.
 
+use crate::cluster::{ELECTION, HEARTBEAT};
 use holdfast::ErrorKind;
 use holdfast::broker::{
     Batch, Builder, Events, Node, Partition, Records, State, TopicId, TopicSettings,
@@ -241,7 +242,8 @@ async fn the_library_moves_a_partition_despite_duplicates_and_panics() {
             builder.initial_members(names.map(|it| (it, format!("{net}.{}:7700", &it[1..]))));
         let builder =
             builder.bootstrap(true).peer_token(&"7".repeat(32)).timeout(Duration::from_secs(60));
-        let node = builder.start(records.clone()).await.expect("it starts");
+        let node =
+            builder.timing(HEARTBEAT, ELECTION).start(records.clone()).await.expect("it starts");
         records.nodes.lock().expect("a lock").insert(name.to_owned(), node.clone());
         nodes.push(node);
     }

@@ -1,16 +1,16 @@
 //! A broker's data from release 0.1.3 works with this build. The `README.md` beside the archive describes it.
 
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{Cluster, ELECTION, NODES};
 use lzma_rust2::XzReader;
 
-const ARCHIVE: &[u8] = include_bytes!("../../tests/fixtures/83bf8634/broker.tar.xz");
+const ARCHIVE: &[u8] = include_bytes!("../../../tests/fixtures/83bf8634/broker.tar.xz");
 
 #[test]
 fn the_brokers_of_0_1_3_keep_their_records_and_resume_forwarding() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut archive = tar::Archive::new(XzReader::new(ARCHIVE, true));
     archive.unpack(dir.path()).expect("the archive is intact");
-    let cluster = Cluster::over(dir, "on");
+    let cluster = Cluster::over(dir, "on", ELECTION);
     for node in NODES {
         cluster.await_pass(node, cluster.committed(node));
     }

@@ -12,10 +12,14 @@ use tempfile::TempDir;
 
 pub(crate) const NODES: [u8; 3] = [1, 2, 3];
 const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
+/// Long enough that a busy machine causes no election.
+pub(crate) const ELECTION: Duration = Duration::from_secs(2);
 
 pub(crate) struct Cluster {
     /// The guard of n1. The others keep theirs, because any restart without it can lose records.
     guard: &'static str,
+    election: Duration,
     net: (String, TcpListener),
     brokers: [Option<Child>; 3],
     dir: TempDir,
@@ -41,13 +45,13 @@ pub(crate) fn request(at: &str, method: &str, path: &str, body: &Value) -> Optio
 
 impl Cluster {
     pub(crate) fn new(guard: &'static str) -> Self {
-        Self::over(tempfile::tempdir().expect("a directory"), guard)
+        Self::over(tempfile::tempdir().expect("a directory"), guard, ELECTION)
     }
 
     /// Starts the brokers on the data in `dir`.
-    pub(crate) fn over(dir: TempDir, guard: &'static str) -> Self {
+    pub(crate) fn over(dir: TempDir, guard: &'static str, election: Duration) -> Self {
         let mut cluster =
-            Self { guard, net: reserve_addresses(), brokers: [None, None, None], dir };
+            Self { guard, election, net: reserve_addresses(), brokers: [None, None, None], dir };
         NODES.into_iter().for_each(|node| cluster.start(node));
         NODES.into_iter().for_each(|node| cluster.await_ready(node));
         cluster
@@ -71,6 +75,7 @@ impl Cluster {
         command.args(["--http-addr", &format!("{net}.{node}:7600"), "--cluster-state", "new"]);
         let guard = if node == 1 { self.guard } else { "on" };
         command.args(["--guard", guard, "--stop-with-stdin"]);
+        command.args(["--election-min-ms", &self.election.as_millis().to_string()]);
         let log = File::create(self.data(node).with_extension("log")).expect("a log");
         let child = command.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
         self.brokers[usize::from(node - 1)] = Some(child);

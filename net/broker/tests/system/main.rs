@@ -4,9 +4,10 @@
 mod api;
 mod cluster;
 mod disasters;
+mod documentation;
 mod losses;
 mod moves;
 mod releases;
-#[path = "../src/wire.rs"]
+#[path = "../../src/wire.rs"]
 #[expect(dead_code, reason = "the tests are clients")]
 mod wire;

@@ -6,7 +6,7 @@ use lzma_rust2::XzReader;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const ARCHIVE: &[u8] = include_bytes!("../../tests/fixtures/83bf8634/embedder.tar.xz");
+const ARCHIVE: &[u8] = include_bytes!("../../../tests/fixtures/83bf8634/embedder.tar.xz");
 
 /// The application that wrote the archive. Do not change it.
 #[derive(Default, Serialize, Deserialize)]

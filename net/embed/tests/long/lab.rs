@@ -1,6 +1,10 @@
 //! The example job queue in the simulator.
 
-use crate::queue::example::{Command, Queue, Reply};
+#[path = "../../examples/queue.rs"]
+#[expect(dead_code, reason = "the simulator does not run the server")]
+mod example;
+
+use example::{Command, Queue, Reply};
 use holdfast::sim::{AppHarness, Random, Simulation, Workload};
 use std::time::Duration;
 

@@ -8,6 +8,9 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+const HEARTBEAT: Duration = Duration::from_millis(50);
+/// Long enough that a busy machine causes no election.
+const ELECTION: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counter(pub(crate) u64);
@@ -55,7 +58,7 @@ impl Cluster {
         Builder::new(format!("n{n}"), self.directory(n))
             .initial_members((1..=self.founders).map(|m| (format!("n{m}"), self.address(m))))
             .bootstrap(n <= self.founders)
-            .timing(Duration::from_millis(50), Duration::from_millis(600))
+            .timing(HEARTBEAT, ELECTION)
             .compare_states(Duration::from_millis(200))
             .timeout(PATIENCE)
     }

@@ -1,7 +1,7 @@
 //! Records survive the loss of metadata, of nodes and of directories.
 
 use crate::api::{Bytes, append, bytes};
-use crate::cluster::{NODES, request, reserve_addresses};
+use crate::cluster::{ELECTION, HEARTBEAT, NODES, request, reserve_addresses};
 use holdfast::ErrorKind;
 use holdfast::broker::{Builder, Node, Partition, TopicSettings};
 use std::fmt::Debug;
@@ -54,7 +54,7 @@ impl Nodes {
         Builder::new(&name, self.path(&name))
             .initial_members([1, 2, n.max(3)].map(|n| (format!("n{n}"), format!("{net}.{n}:7700"))))
             .http_addr(format!("{net}.{n}:7600"))
-            .timing(Duration::from_millis(100), Duration::from_secs(1))
+            .timing(HEARTBEAT, ELECTION)
     }
 
     async fn run(&self, builder: Builder) {

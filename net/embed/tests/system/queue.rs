@@ -1,7 +1,7 @@
 //! Runs the example job queue as three processes.
 
-#[path = "../examples/queue.rs"]
-pub(crate) mod example;
+#[path = "../../examples/queue.rs"]
+mod example;
 
 use crate::cluster::eventually;
 use crate::processes::{Servers, with_servers};
@@ -133,9 +133,4 @@ fn a_survivor_recovers_and_a_backup_restores() {
         servers.ask(2, "push d restored").await;
         assert_ready(&servers, &["saved", "restored"]).await;
     });
-}
-
-#[test]
-fn the_queue_has_fewer_than_200_lines() {
-    assert!(include_str!("../examples/queue.rs").lines().count() < 200);
 }

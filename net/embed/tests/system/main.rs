@@ -1,0 +1,14 @@
+//! The tests of the public API on real sockets, threads and processes.
+#![forbid(unsafe_code)]
+
+mod backup;
+mod cluster;
+mod commands;
+mod documentation;
+mod events;
+mod members;
+mod processes;
+mod queue;
+mod releases;
+mod tutorial;
+mod upgrades;
