@@ -1,6 +1,7 @@
 //! Members in this process, on loopback.
 
 use holdfast::{App, Builder, Context, Error, Host};
+use lzma_rust2::XzReader;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,6 +45,14 @@ impl Cluster {
     pub(crate) fn new(founders: usize) -> Self {
         let root = tempfile::tempdir().expect("a directory");
         Self { root, ports: [(); 6].map(|()| reserve_port()), founders }
+    }
+
+    /// Three founders with the directories of a released fixture.
+    pub(crate) fn unpacked(archive: &[u8]) -> Self {
+        let cluster = Self::new(3);
+        let mut archive = tar::Archive::new(XzReader::new(archive, true));
+        archive.unpack(cluster.root.path()).expect("the archive is intact");
+        cluster
     }
 
     pub(crate) fn directory(&self, n: usize) -> PathBuf {

@@ -9,6 +9,8 @@ mod events;
 mod members;
 mod processes;
 mod queue;
+mod released_names;
 mod releases;
+mod stock;
 mod tutorial;
 mod upgrades;

@@ -2,7 +2,6 @@
 
 use crate::cluster::{Cluster, eventually, stop_all};
 use holdfast::{App, Context, Host};
-use lzma_rust2::XzReader;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -29,13 +28,6 @@ impl App for Ledger {
     }
 }
 
-fn unpacked() -> Cluster {
-    let cluster = Cluster::new(3);
-    let mut archive = tar::Archive::new(XzReader::new(ARCHIVE, true));
-    archive.unpack(cluster.root.path()).expect("the archive is intact");
-    cluster
-}
-
 /// Asserts that every member has the numbers up to `last`, and that the cluster remembers their requests. Adds the next.
 async fn continues_after(last: u64, hosts: &[Host<Ledger>]) {
     for host in hosts {
@@ -49,7 +41,7 @@ async fn continues_after(last: u64, hosts: &[Host<Ledger>]) {
 
 #[tokio::test]
 async fn the_directories_of_0_1_3_open_with_their_state_and_request_ids() {
-    let cluster = unpacked();
+    let cluster = Cluster::unpacked(ARCHIVE);
     // n1 starts from its checkpoint, n2 from its snapshot, and n3 replays its log.
     std::fs::remove_file(cluster.directory(2).join("store/checkpoint")).expect("it exists");
     // The second start reads what this build wrote during the first.
@@ -60,14 +52,14 @@ async fn the_directories_of_0_1_3_open_with_their_state_and_request_ids() {
 
 #[tokio::test]
 async fn a_killed_member_of_0_1_3_is_recovered_without_its_peers() {
-    let cluster = unpacked();
+    let cluster = Cluster::unpacked(ARCHIVE);
     cluster.builder(3).recover::<Ledger>().await.expect("recovered");
     continues_after(55, &[cluster.start(3).await]).await;
 }
 
 #[tokio::test]
 async fn a_backup_of_0_1_3_is_restored() {
-    let (old, new) = (unpacked(), Cluster::new(1));
+    let (old, new) = (Cluster::unpacked(ARCHIVE), Cluster::new(1));
     let builder = new.builder(1).restore_from(old.root.path().join("backup"));
     continues_after(50, &[new.start_with(1, builder).await.expect("it starts")]).await;
 }
@@ -95,7 +87,7 @@ impl App for Signed {
 
 #[tokio::test]
 async fn a_cluster_of_0_1_3_can_change_its_types_after_the_upgrade() {
-    let cluster = unpacked();
+    let cluster = Cluster::unpacked(ARCHIVE);
     let (old, mut new) = (cluster.start_all::<Ledger>().await, Vec::new());
     for ((n, number), host) in (1..).zip(56..).zip(&old) {
         eventually(async || host.status().version.ok_or("it has no names yet")).await;
