@@ -30,7 +30,7 @@ pub(crate) fn start(dir: &Path, nodes: &[u16]) -> Cluster {
             text = text.replace("peer1.token", "peer0.token");
         }
         fs::write(file, text).expect("written");
-        cluster.start(node, binary(), &["--election-min-ms", "2000"]);
+        cluster.start(node, binary(), &["--election-min-ms", "1000"]);
     }
     nodes.iter().for_each(|node| cluster.ready(*node));
     cluster

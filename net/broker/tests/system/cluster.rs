@@ -13,8 +13,8 @@ use tempfile::TempDir;
 pub(crate) const NODES: [u8; 3] = [1, 2, 3];
 const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
-/// Long enough that a busy machine causes no election.
-pub(crate) const ELECTION: Duration = Duration::from_secs(2);
+/// Elections start after one to two seconds. More would slow every stop, because the last leader tries to hand over.
+pub(crate) const ELECTION: Duration = Duration::from_secs(1);
 
 pub(crate) struct Cluster {
     /// The guard of n1. The others keep theirs, because any restart without it can lose records.

@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const HEARTBEAT: Duration = Duration::from_millis(50);
-/// Long enough that a busy machine causes no election.
-const ELECTION: Duration = Duration::from_secs(2);
+/// Elections start after one to two seconds. More would slow every stop, because the last leader tries to hand over.
+const ELECTION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counter(pub(crate) u64);
