@@ -18,7 +18,9 @@
 //! Embed a single-node cluster, write a key and read it back:
 //!
 //! ```no_run
+//! # mod checked_without_code_generation {
 #![doc = include_str!("example.rs")]
+//! # }
 //! ```
 //!
 //! `examples/groups.rs` runs three nodes with a custom state machine as an additional Raft group.

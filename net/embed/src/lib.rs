@@ -1,7 +1,9 @@
 //! Replicate a Rust type with Raft.
 //!
 //! ```no_run
+//! # mod checked_without_code_generation {
 #![doc = include_str!("example.rs")]
+//! # }
 //! ```
 //!
 //! Holdfast provides the log, the transport, snapshots and crash recovery. Your program serves its own clients.

@@ -14,7 +14,9 @@
 //! A replicated counter in a cluster of one:
 //!
 //! ```no_run
+//! # mod checked_without_code_generation {
 #![doc = include_str!("example.rs")]
+//! # }
 //! ```
 //!
 //! Items that are hidden from this documentation connect the host to `holdfast-net`. They may change in any release.

@@ -5,7 +5,9 @@
 //! broker stores its records in these directories, and implements [`Records`]. Use all of it inside a tokio runtime.
 //!
 //! ```no_run
+//! # mod checked_without_code_generation {
 #![doc = include_str!("example.rs")]
+//! # }
 //! ```
 //!
 //! | to | use |
