@@ -1,5 +1,6 @@
 //! The examples in the simulator.
 #![forbid(unsafe_code)]
 
+mod documentation;
 mod lab;
 mod tutorial;
