@@ -32,6 +32,8 @@ HELPER_MODULES = ["common", "endpoints", "logins"]
 # The tests use the wall clock, and their races cannot be fixed. A broken promise fails every attempt.
 RETRIES = 3
 DEADLINE_SECONDS = 180
+# One seed of the tutorial's simulation exercises the interface. This checkout's long tests search the others.
+SEEDS = "0..1"
 # Most of the tests wait more than they compute.
 TESTS_PER_CORE = 2
 
@@ -67,12 +69,19 @@ def keep_client_tests(folder):
             file.write_text(re.sub(r"#\[(tokio::)?test\b.*\]", "#[cfg(false)]", file.read_text()))
 
 
+def omit_campaigns(folder):
+    """Leaves out the simulations that assert what their seeds reach, which any change to the protocol may alter."""
+    root = folder / "all.rs"
+    root.write_text(root.read_text().replace("mod lab;\n", ""))
+
+
 def build(commit, work):
     if work.exists():
         shutil.rmtree(work)
     work.mkdir(parents=True)
     subprocess.run(["tar", "-x"], cwd=work, check=True, input=output_of("git", "archive", commit, "net"))
     keep_client_tests(work / "net/tests")
+    omit_campaigns(work / "net/embed/tests")
     node, libraries = checkout_build()
     flags = ["--test", "--edition=2024", "--cap-lints=allow", f"-Ldependency={pathlib.Path(node).parent}/deps"]
     flags += [f"--extern={name}={file}" for name, file in libraries.items()]
@@ -113,6 +122,7 @@ def tests_of(work, suite):
 
 
 def run(commit, work):
+    os.environ["HOLDFAST_SEEDS"] = SEEDS
     tests = [test for suite in SUITES for test in tests_of(work, suite)]
     with concurrent.futures.ThreadPoolExecutor(TESTS_PER_CORE * int(output_of("nproc"))) as pool:
         results = list(pool.map(lambda test: passes(work, *test), tests))
