@@ -23,9 +23,12 @@ pub(super) fn check(root: &Path, mutants: &[Mutant]) -> Result<Exit, String> {
     Ok(passed(broken == 0))
 }
 
-/// The sources by package.
+/// The test targets that have a directory of their own, and run only when they are named.
+const NAMED_TARGETS: [&str; 2] = ["long", "system"];
+
+/// The sources by package and by named target.
 #[derive(Default)]
-struct Sources(BTreeMap<String, Vec<String>>);
+struct Sources(BTreeMap<(String, Option<&'static str>), Vec<String>>);
 
 impl Sources {
     fn read(root: &Path) -> Result<Self, String> {
@@ -38,30 +41,37 @@ impl Sources {
             let folder = path.parent().unwrap_or(Path::new(""));
             packages.extend(name.map(|name| (folder, name.trim_matches('"').to_owned())));
         }
-        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut sources = Self::default();
         for path in files.iter().filter(|path| path.extension().is_some_and(|e| e == "rs")) {
             // Packages can be nested, so use the nearest manifest.
             let package = path.ancestors().find_map(|folder| packages.get(folder));
             if let Some(package) = package {
-                sources.entry(package.clone()).or_default().push(text(path)?);
+                let target = NAMED_TARGETS.into_iter().find(|target| {
+                    path.ancestors().any(|folder| folder.ends_with(format!("tests/{target}")))
+                });
+                sources.0.entry((package.clone(), target)).or_default().push(text(path)?);
             }
         }
-        Ok(Self(sources))
+        Ok(sources)
     }
 
-    /// Checks that the package has a test or module for each part of the header's test filter.
+    /// Checks that the target has a test or module for each part of the header's test filter.
     fn check_filter(&self, detect: &Detect) -> Result<(), String> {
         let Detect::Test { words } = detect else { return Ok(()) };
-        let [package, .., filter] = &words[..] else {
+        let [package, flags @ .., filter] = &words[..] else {
             return Err("the patch names no test".to_owned());
         };
-        let texts = self.0.get(package).ok_or_else(|| format!("unknown package {package}"))?;
+        let target =
+            NAMED_TARGETS.into_iter().find(|target| flags.iter().any(|flag| flag == target));
+        let selection = format!("{package} {}", flags.join(" "));
+        let texts = self.0.get(&(package.clone(), target));
+        let texts = texts.ok_or_else(|| format!("unknown package or target: {selection}"))?;
         let known = |part: &str| {
             texts.iter().flat_map(|text| text.lines()).any(|line| declares(line, part))
         };
         match filter.split("::").all(known) {
             true => Ok(()),
-            false => Err(format!("{package} has no test {filter}")),
+            false => Err(format!("{selection} has no test {filter}")),
         }
     }
 }
@@ -81,7 +91,9 @@ mod tests {
     fn removed_or_moved_test_is_reported() {
         let text =
             "mod steps;\n#[test]\n    fn a_step_is_taken() {}\nasync fn waits() {}\n".to_owned();
-        let sources = Sources([("holdfast-fsm".to_owned(), vec![text])].into());
+        let ordinary = (("holdfast-fsm".to_owned(), None), vec![text]);
+        let long = (("holdfast-fsm".to_owned(), Some("long")), vec!["fn slow() {}".to_owned()]);
+        let sources = Sources([ordinary, long].into());
         let check_filter = |words: &str| {
             sources.check_filter(&Detect::Test {
                 words: words.split(' ').map(str::to_owned).collect(),
@@ -92,6 +104,9 @@ mod tests {
         assert!(check_filter("holdfast-fsm --lib another_step").is_err());
         assert!(check_filter("holdfast-log --lib a_step").is_err());
         assert!(check_filter("holdfast-fsm").is_err());
+        assert_eq!(check_filter("holdfast-fsm --test long slow"), Ok(()));
+        assert!(check_filter("holdfast-fsm --test all slow").is_err());
+        assert!(check_filter("holdfast-fsm --test long waits").is_err());
         // Tests are chosen by module too.
         assert_eq!(check_filter("holdfast-fsm --test all steps::"), Ok(()));
         assert_eq!(check_filter("holdfast-fsm --test all steps::a_step"), Ok(()));
