@@ -1,6 +1,7 @@
 //! The integration tests. They form one binary, so that their shared helpers compile once.
 #![forbid(unsafe_code)]
 
+mod common;
 mod comparison_cases;
 mod confirm_cases;
 mod corruption_cases;

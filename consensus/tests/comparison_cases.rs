@@ -1,16 +1,8 @@
 //! Digest comparison: a replica that differs from a majority stops. Without a majority, none stops.
 
-use crate::world::{MS, SECOND, World, advance, config, write};
+use crate::common::comparison_cases::cluster;
+use crate::world::{SECOND, World, advance, write};
 use holdfast_consensus::fault::StopReason;
-use holdfast_consensus::types::{Index, MemberId};
-
-fn cluster(size: u64) -> World {
-    let mut world = World::new(31, size, config(MemberId(1)));
-    world.run_until(2 * SECOND);
-    let leader = world.leader().expect("a leader");
-    write(&mut world, leader, 20);
-    world
-}
 
 /// Stops a member, modifies its state and restarts it.
 fn alter(world: &mut World, node: usize) {
@@ -19,26 +11,6 @@ fn alter(world: &mut World, node: usize) {
     world.crash(node);
     world.members[node].machine.alter("somebody", 1);
     world.start(node);
-}
-
-fn agreed(world: &World, node: usize) -> Index {
-    world.replica(node).expect("it runs").compared().agreed
-}
-
-#[test]
-fn idle_cluster_stops_comparing_after_agreement() {
-    let mut world = cluster(3);
-    advance(&mut world, 10 * SECOND);
-    let last = world.status(0).applied.last.index;
-    for node in 0..3 {
-        assert_eq!(agreed(&world, node), last, "n{}", node + 1);
-        let compared = world.replica(node).expect("it runs").compared();
-        assert_eq!((&compared.dispute, compared.odd.len()), (&None, 0));
-    }
-    world.intercept =
-        Some(|message| holdfast_consensus::comparison::DigestReport::of(message).is_some());
-    advance(&mut world, 600 * SECOND);
-    assert!(world.intercepted.is_empty(), "{:?}", world.intercepted);
 }
 
 #[test]
@@ -90,20 +62,4 @@ fn dispute_suspends_compaction_until_majority_agrees() {
     assert!(!disputed(&world, leader));
     write(&mut world, leader, 20);
     assert!(world.status(leader).snapshot > snapshot, "snapshots resume");
-}
-
-#[test]
-fn divergence_under_load_is_detected() {
-    let mut world = cluster(3);
-    let leader = world.leader().expect("a leader");
-    let node = (leader + 1) % 3;
-    world.members[node].altered = true;
-    world.members[node].machine.alter("somebody", 1);
-    for value in 0..2_000 {
-        world.submit(leader, Some(5_000_000 + value), 5 * SECOND);
-        advance(&mut world, 2 * MS);
-    }
-    advance(&mut world, 3 * SECOND);
-    assert!(world.members[node].stopped.is_some());
-    assert_eq!(world.members[leader].stopped, None);
 }

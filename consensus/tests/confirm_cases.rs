@@ -1,6 +1,7 @@
 //! Queries that only a confirmed leader may answer. For each step of the protocol, one case gives a
 //! wrong answer, or none, if that step is missing.
 
+use crate::common::confirm_cases::{is_unknown, isolate, query, write};
 use crate::world::{MS, SECOND, World, advance, config};
 use bytes::Bytes;
 use holdfast_consensus::fault::Refusal;
@@ -15,27 +16,8 @@ fn cluster(size: u64) -> World {
     world
 }
 
-fn write(world: &mut World, node: usize, value: u64) {
-    let before = world.acked.len();
-    world.submit(node, Some(value), 5 * SECOND);
-    advance(world, SECOND);
-    assert_eq!(world.acked.len(), before + 1, "{value} is acknowledged");
-}
-
 fn other_than(node: usize) -> usize {
     (node + 1) % 3
-}
-
-/// A query for whether the list contains `value`.
-fn query(value: u64) -> Call {
-    Call::Confirm { question: Bytes::copy_from_slice(&value.to_le_bytes()) }
-}
-
-fn isolate(world: &mut World, node: usize) {
-    for other in (0..3).filter(|other| *other != node) {
-        world.cuts.insert((node, other));
-        world.cuts.insert((other, node));
-    }
 }
 
 fn confirmation_of(world: &World, ticket: Ticket) -> Option<Confirmation> {
@@ -51,11 +33,6 @@ fn assert_confirmed(world: &World, ticket: Ticket, is_present: bool) -> Confirma
         .unwrap_or_else(|| panic!("{:?}", world.outcomes.get(&ticket)));
     assert_eq!(confirmation.answer.as_ref(), [u8::from(is_present)], "{confirmation:?}");
     confirmation
-}
-
-/// True if the query completed without an answer.
-fn is_unknown(world: &World, ticket: Ticket) -> bool {
-    matches!(world.outcomes.get(&ticket), Some(Outcome::NotCommitted(_) | Outcome::Unknown(_)))
 }
 
 fn member(node: usize) -> MemberId {
@@ -209,50 +186,6 @@ fn minority_leader_answers_no_query() {
     let healed = world.call(leader, query(7));
     advance(&mut world, SECOND);
     assert_confirmed(&world, healed, true);
-}
-
-/// Isolates the leader until a new leader has acknowledged a write. Returns `None` unless the old
-/// leader still believes that it leads by then.
-fn two_leaders(seed: u64) -> Option<(World, usize, usize)> {
-    let mut world = World::new(seed, 3, config(MemberId(1)));
-    world.run_until(2 * SECOND);
-    let old = world.leader().expect("a leader");
-    write(&mut world, old, 6);
-    isolate(&mut world, old);
-    while world.leader() == Some(old) {
-        advance(&mut world, MS);
-        let role = world.status(old).role;
-        if role != holdfast_consensus::event::RoleKind::Leader {
-            return None;
-        }
-    }
-    let new = world.leader().expect("another leader");
-    world.submit(new, Some(8), SECOND);
-    advance(&mut world, 15 * MS);
-    let still = world.status(old).role == holdfast_consensus::event::RoleKind::Leader;
-    (still && world.acked == [6, 8]).then_some((world, old, new))
-}
-
-#[test]
-fn stale_leader_answers_no_query() {
-    let mut covered = 0;
-    for seed in 0..60 {
-        let Some((mut world, old, new)) = two_leaders(seed) else { continue };
-        covered += 1;
-        world.intercept = Some(|message| matches!(message, Message::ConfirmReply { .. }));
-        let question_of_peer = Bytes::copy_from_slice(&8_u64.to_le_bytes());
-        let (ticket, within) = (Ticket(1), SECOND);
-        let request = Message::Confirm { ticket, within, question: question_of_peer };
-        world.deliver(new, old, request);
-        let own = world.call(old, query(8));
-        advance(&mut world, 2 * SECOND);
-        let answers = world.intercepted.iter().filter(|(from, ..)| *from == old);
-        for (_, _, reply) in answers {
-            assert!(matches!(reply, Message::ConfirmReply { result: Err(_), .. }), "{reply:?}");
-        }
-        assert!(is_unknown(&world, own), "seed {seed}: {:?}", world.outcomes.get(&own));
-    }
-    assert!(covered >= 3, "only {covered} of 60 seeds have two leaders at a time");
 }
 
 #[test]

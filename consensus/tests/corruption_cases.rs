@@ -1,32 +1,12 @@
 //! Log corruption, fencing and repair in an in-memory cluster of replicas.
 
+use crate::common::corruption_cases::{cluster, start_all, stop_all};
 use crate::world::{SECOND, World, advance, config, write};
 use holdfast_consensus::fault::{LogFault, StopReason};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::replica::Replica;
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore};
 use holdfast_consensus::types::{Index, LogId, MemberId, SnapshotMeta};
-
-fn cluster(seed: u64, size: u64, kept: u64) -> World {
-    let mut config = config(MemberId(1));
-    config.kept_entries = kept;
-    let mut world = World::new(seed, size, config);
-    world.run_until(2 * SECOND);
-    assert!(world.leader().is_some(), "a leader is elected");
-    world
-}
-
-fn stop_all(world: &mut World) {
-    for node in 0..world.members.len() {
-        world.crash(node);
-    }
-}
-
-fn start_all(world: &mut World) {
-    for node in 0..world.members.len() {
-        world.start(node);
-    }
-}
 
 /// Two members have corrupt entries at different indexes, and the third has a short log. No leader
 /// can be elected until the two have repaired each other.
@@ -249,33 +229,4 @@ fn sole_voter_starts_if_snapshot_covers_corruption() {
     let replica = Replica::open(config(MemberId(1)), 1, &mut log, &mut machine, world.now);
     let replica = replica.map_err(|why| why.to_string()).expect("it starts");
     assert_eq!((replica.core().first(), replica.core().corrupt_entries()), (Index(9), &[][..]));
-}
-
-/// A seeded sweep over indexes and members: corruption is repaired if each entry has an intact
-/// copy.
-#[test]
-fn every_entry_with_intact_copy_is_repaired() {
-    for seed in 0..40 {
-        let mut world = cluster(100 + seed, 3, 1_000);
-        write(&mut world, 0, 25);
-        stop_all(&mut world);
-        let last = 24;
-        for index in 2..last {
-            // At most one member loses each entry.
-            let node = usize::try_from(world.rng.between(0, 6)).expect("small");
-            if node < 3 {
-                assert!(world.members[node].log.damage(Index(index), true));
-            }
-        }
-        world.faults.loss = 100;
-        world.faults.repeat = 100;
-        start_all(&mut world);
-        advance(&mut world, 10 * SECOND);
-        world.heal();
-        advance(&mut world, 10 * SECOND);
-        for node in 0..3 {
-            assert_eq!(world.status(node).damaged, None, "seed {seed}");
-        }
-        world.check_converged();
-    }
 }

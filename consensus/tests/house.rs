@@ -22,6 +22,7 @@ use source::Source;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 const FILE_LINES_MAX: usize = 800;
 /// The only file that may contain unsafe code.
@@ -373,9 +374,15 @@ fn sources_below(dir: &str, found: &mut BTreeSet<String>) {
     }
 }
 
+/// The sources of the workspace, which are read once for all tests.
+fn workspace() -> &'static [Source] {
+    static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_workspace);
+    &SOURCES
+}
+
 /// Reads every source of the workspace. A file counts as a test by its directory (`tests`,
 /// `benches`) or by its declaration (`#[cfg(test)] mod name;`).
-fn workspace() -> Vec<Source> {
+fn read_workspace() -> Vec<Source> {
     let mut paths = BTreeSet::from(["Cargo.toml".to_owned()]);
     for name in MAY_DEPEND.iter().map(|(name, _)| *name).chain(STANDALONE) {
         sources_below(name, &mut paths);
@@ -416,7 +423,7 @@ fn sources_follow_house_rules() {
         assert!(seen >= 2, "only {seen} sources of {name} were found: the search path is wrong");
     }
     let mut report = String::new();
-    for source in &sources {
+    for source in sources {
         for (rule, (line, what)) in check_source(source) {
             report.push_str(&format!("{}:{line}: {rule}: {what}\n", source.path));
         }
@@ -429,7 +436,7 @@ fn sources_follow_house_rules() {
 fn only_codec_uses_bincode() {
     let uses =
         |text: &str| ["::", ".workspace"].iter().any(|end| text.contains(&format!("bincode{end}")));
-    let users: Vec<_> = workspace().into_iter().filter(|source| uses(&source.text)).collect();
+    let users: Vec<_> = workspace().iter().filter(|source| uses(&source.text)).collect();
     let is_product =
         |path: &&str| !STANDALONE.iter().any(|standalone| path.starts_with(standalone));
     let users: Vec<_> =
@@ -453,7 +460,7 @@ fn every_test_file_is_compiled() {
             let root = sources.iter().find(|source| source.path == format!("{folder}{root}"));
             root.is_some_and(|root| root.text.lines().any(|line| line == format!("mod {stem};")))
         };
-        for source in &sources {
+        for source in sources {
             let Some(rest) = source.path.strip_prefix(&folder) else { continue };
             let stem = ["/mod.rs", "/main.rs", ".rs"].iter().find_map(|end| rest.strip_suffix(end));
             let Some(stem) = stem else { continue };

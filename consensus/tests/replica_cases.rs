@@ -5,22 +5,16 @@ mod bursts;
 #[path = "replica_cases/changes.rs"]
 mod changes;
 
+use crate::common::replica_cases::{cluster, lose_state};
 use crate::world::{MS, SECOND, World, advance, config, write};
 use bytes::Bytes;
 use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::Call;
-use holdfast_consensus::memory::{MemoryLogDisk, MemoryMachineDisk};
+use holdfast_consensus::memory::MemoryLogDisk;
 use holdfast_consensus::message::{CONFIRM_QUESTION_MAX, Outcome};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
-use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
-use holdfast_consensus::types::{ClusterId, Index, LogId, MemberId};
-
-fn cluster(size: u64) -> World {
-    let mut world = World::new(11, size, config(MemberId(1)));
-    world.run_until(2 * SECOND);
-    assert!(world.leader().is_some(), "a leader is elected");
-    world
-}
+use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, SnapshotStore};
+use holdfast_consensus::types::{Index, LogId, MemberId};
 
 fn other_than(node: usize) -> usize {
     (node + 1) % 3
@@ -425,35 +419,6 @@ fn failing_log_has_limited_reopens() {
 }
 
 #[test]
-fn full_disk_rejects_writes_and_loses_nothing() {
-    let mut world = cluster(3);
-    for node in 0..3 {
-        world.members[node].log.set_full(true);
-    }
-    let leader = world.leader().expect("a leader");
-    write(&mut world, leader, 60);
-    assert!(world.stats.get("not-committed") + world.stats.get("unknown") > 0, "{:?}", world.stats);
-    // A full disk never stops a member or counts as a log fault, however long it lasts.
-    for _ in 0..60 {
-        write(&mut world, leader, 3);
-        advance(&mut world, 10 * SECOND);
-    }
-    assert!(world.members.iter().all(|m| m.stopped.is_none()), "a full disk stops no member");
-    assert_eq!(world.stats.get("log-reopened"), 0, "{:?}", world.stats);
-    for node in 0..3 {
-        assert!(world.status(node).no_space.is_some(), "n{node} reports the full disk");
-    }
-    world.heal();
-    advance(&mut world, 20 * SECOND);
-    for node in 0..3 {
-        assert_eq!(world.status(node).no_space, None, "the alarm of n{node} clears automatically");
-    }
-    write(&mut world, 0, 10);
-    advance(&mut world, 5 * SECOND);
-    world.check_converged();
-}
-
-#[test]
 fn open_rejects_store_ahead_of_log() {
     let mut world = cluster(3);
     write(&mut world, 0, 20);
@@ -468,15 +433,6 @@ fn open_rejects_store_ahead_of_log() {
     assert!(text.contains("the store has applied"), "{text}");
 }
 
-/// Stops a member, and leaves it only its compacted log.
-fn lose_state(world: &mut World, node: usize) {
-    world.crash(node);
-    let member = &mut world.members[node];
-    member.machine = MemoryMachineDisk::new(ClusterId(7), 1);
-    assert!(member.log.open().recovered().base.index > Index(0), "the log was compacted");
-    while member.log.snapshots().corrupt() {}
-}
-
 #[test]
 fn open_rejects_gap_without_snapshot() {
     let mut world = cluster(1);
@@ -489,31 +445,6 @@ fn open_rejects_gap_without_snapshot() {
         panic!("nothing closes the gap between log and store");
     };
     assert!(text.contains("no verified snapshot"), "{text}");
-}
-
-#[test]
-fn lost_state_is_copied_from_a_peer() {
-    for (size, lost) in [(2, 1), (3, 1), (3, 2)] {
-        for writes in (200..260).step_by(7) {
-            let mut world = cluster(size);
-            let leader = world.leader().expect("a leader");
-            write(&mut world, leader, writes);
-            advance(&mut world, 5 * SECOND);
-            // Only the old leader has this entry. Of two members, neither can be elected then.
-            world.cuts.extend((0..3).map(|node| (leader, node)));
-            world.submit(leader, Some(7), 20 * MS);
-            advance(&mut world, 50 * MS);
-            for node in leader..leader + lost {
-                let node = node % world.members.len();
-                lose_state(&mut world, node);
-                world.start(node);
-            }
-            world.cuts.clear();
-            advance(&mut world, 20 * SECOND);
-            world.check_converged();
-            assert!(world.status(leader).applied.last.index > Index(200));
-        }
-    }
 }
 
 #[test]

@@ -1,69 +1,13 @@
 //! The store's file shrinks after deletes, and no crash or disk error during that loses anything.
 #![forbid(unsafe_code)]
 
+use crate::common::compaction::{DELETED, FILLED, emptied, expected, finish, history};
 use crate::common::*;
-use holdfast_consensus::rng::SplitMix64;
+use holdfast_consensus::Index;
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
-use holdfast_consensus::{Entries, Index};
-use holdfast_fsm::{Command, Compaction, Metastore, StoreOptions, Trust};
+use holdfast_fsm::{Compaction, Metastore, StoreOptions, Trust};
 use holdfast_log::MemDisk;
-use holdfast_log::mem_disk::{KeepAll, LoseAll, Op, PowerLoss, RandomLoss};
-use std::sync::mpsc::{Receiver, channel};
-
-/// Entries up to here write 1 MiB, and the rest of [`history`] follows the deletes.
-const FILLED: usize = 256;
-const DELETED: usize = FILLED + 240;
-
-fn remove(key: &str) -> Command {
-    Command::KvDelete { key: bytes(key) }
-}
-
-/// Sixteen large keys stay, so a copy takes several slices. The last entries change keys on both sides of its cursor.
-fn history() -> Entries {
-    let large = "v".repeat(4000);
-    let mut commands: Vec<_> = (0..FILLED).map(|n| put(&format!("k{n:03}"), &large)).collect();
-    commands.extend((0..FILLED).filter(|n| n % 16 != 0).map(|n| remove(&format!("k{n:03}"))));
-    let mut rng = SplitMix64::new(1);
-    for n in 0..80 {
-        let key = format!("k{:03}", rng.between(0, 32) * 8);
-        commands.push(if rng.chance(300) {
-            remove(&key)
-        } else {
-            put(&key, &format!("{n:>3000}"))
-        });
-    }
-    run((1..).zip(&commands).map(|(index, what)| command(index, None, what)).collect())
-}
-
-/// A store just after the deletes, with its last checkpoint before them.
-fn emptied(disk: &MemDisk, all: &Entries) -> (Metastore<MemDisk>, Receiver<Compaction>) {
-    let mut machine = open(disk);
-    let (report, reports) = channel();
-    machine.report_compactions(move |outcome| report.send(outcome).expect("the test listens"));
-    feed(&mut machine, &all.take(FILLED), 64);
-    machine.checkpoint().expect("a checkpoint");
-    feed(&mut machine, &all.take(DELETED), 64);
-    (machine, reports)
-}
-
-/// Applies the rest with a checkpoint after every eight entries, until a fault. Returns the durable index.
-fn finish(machine: &mut Metastore<MemDisk>, all: &Entries) -> Index {
-    let mut durable = machine.applied().durable.index;
-    for count in (DELETED..=all.len()).step_by(8) {
-        match machine.apply(&all.take(count), &mut Vec::new()).and_then(|_| machine.checkpoint()) {
-            Ok(applied) => durable = applied.durable.index,
-            Err(_) => break,
-        }
-    }
-    durable
-}
-
-/// The digest after the whole history, from a store that never takes a checkpoint and so never compacts.
-fn expected(all: &Entries) -> u128 {
-    let mut machine = fresh();
-    feed(&mut machine, all, 64);
-    machine.applied().digest
-}
+use holdfast_log::mem_disk::Op;
 
 fn file_bytes(machine: &Metastore<MemDisk>) -> u64 {
     machine.view().file_bytes().expect("the store is open")
@@ -110,35 +54,6 @@ fn requested_compaction_runs_and_reports_outcome() {
     assert!(matches!(outcome.get(), Some(Compaction::Done { .. })), "{outcome:?}");
     assert!(!Metastore::<MemDisk>::wants_checkpoint(&view));
     view.verify_digest().unwrap();
-}
-
-#[test]
-fn power_loss_during_compaction_keeps_checkpoints() {
-    let all = history();
-    let (expected, mut compacted) = (expected(&all), false);
-    for fuse in (0..).step_by(3) {
-        let disk = MemDisk::new();
-        let (mut machine, reports) = emptied(&disk, &all);
-        disk.set_fuse(Some(fuse));
-        let durable = finish(&mut machine, &all);
-        let mut loss: Box<dyn PowerLoss> = match fuse / 3 % 3 {
-            0 => Box::new(LoseAll),
-            1 => Box::new(KeepAll),
-            _ => Box::new(RandomLoss::new(fuse)),
-        };
-        let after = disk.crash(&mut *loss);
-        let mut again = open(&after);
-        assert!(again.applied().last.index >= durable, "fuse {fuse}");
-        assert!(!after.files().contains_key("store/new.redb"), "fuse {fuse}");
-        feed(&mut again, &all, 64);
-        assert_eq!(again.applied().digest, expected, "fuse {fuse}");
-        again.view().verify_digest().unwrap();
-        if compacted {
-            return;
-        }
-        compacted = reports.try_iter().any(|outcome| matches!(outcome, Compaction::Done { .. }));
-        assert!(compacted || disk.is_blown(), "no compaction happened");
-    }
 }
 
 #[test]

@@ -1,63 +1,17 @@
 //! Startup on complete data directories, with identity, log, snapshots and store.
 #![forbid(unsafe_code)]
 
+use crate::common::start::{MEMBER, formed, history, home, persist, start_with_reserve, try_start};
 use crate::common::*;
-use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::{
     LogStore, SnapshotSink, SnapshotSource, SnapshotStore, StateMachine,
 };
-use holdfast_consensus::{Entries, Index, LogId, MemberId, Membership, Seq};
+use holdfast_consensus::{Index, LogId};
 use holdfast_fsm::start::Refused;
-use holdfast_fsm::{Plan, StartError, Started, start};
+use holdfast_fsm::{Plan, StartError, start};
+use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, RandomLoss};
-use holdfast_log::{DataDir, HomeOptions, LogOptions, MemDisk};
 use std::collections::BTreeMap;
-
-const MEMBER: MemberId = MemberId(1);
-
-fn home(disk: &MemDisk) -> DataDir<MemDisk> {
-    let log = LogOptions { segment_bytes: 32_768 };
-    let options = HomeOptions { name: "n1".to_owned(), fresh_member: MEMBER, log };
-    DataDir::open(disk.clone(), &options).expect("the data directory opens")
-}
-
-fn formed() -> MemDisk {
-    let disk = MemDisk::new();
-    let mut home = home(&disk);
-    home.bootstrap(CLUSTER, 1, Membership::of_voters([(MEMBER, "n1".to_owned())]))
-        .expect("bootstraps");
-    disk
-}
-
-fn try_start(disk: &MemDisk) -> Result<Started<MemDisk>, StartError> {
-    start(home(disk), disk.clone(), options())
-}
-
-/// A history that starts with the bootstrap entry.
-fn history(last: u64) -> Entries {
-    let bootstrap = holdfast_consensus::Body::Membership(
-        Membership::of_voters([(MEMBER, "n1".to_owned())]).into(),
-    );
-    let mut entries = vec![entry(1, bootstrap)];
-    entries[0].time = 0;
-    entries.extend((2..=last).map(|n| command(n, None, &put(&format!("k{n}"), "v"))));
-    run(entries)
-}
-
-/// Appends in batches of twenty, so that a long history fills several segments.
-fn persist(started: &mut Started<MemDisk>, append: &Entries) {
-    let mut left = append.clone();
-    for seq in 1.. {
-        let batch = left.take(20);
-        let Some(last) = batch.last() else { return };
-        let persist = Persist { seq: Seq(seq), truncate_from: None, append: batch, hard: None };
-        started.log.persist(&[persist]).expect("the log takes it");
-        if Some(last) == append.last() {
-            return;
-        }
-        left = left.starting_at(last.index.next());
-    }
-}
 
 /// A member that has logged `logged` entries, and applied and checkpointed `applied` of them.
 fn member_disk(logged: u64, applied: u64) -> MemDisk {
@@ -216,31 +170,6 @@ fn fenced_member_starts_without_usable_store() {
     }
 }
 
-/// Neither the inspection nor the digest at open covers a store of this size.
-#[test]
-fn large_store_with_a_flipped_value_is_set_aside() {
-    let disk = formed();
-    let mut started = try_start(&disk).expect("starts");
-    let all = history(5000);
-    persist(&mut started, &all.starting_at(Index(2)));
-    feed(&mut started.store, &all.take(4700), 500);
-    for key in 0..300 {
-        apply_one(&mut started.store, None, &put(&format!("{key}"), &"w".repeat(60_000)));
-    }
-    started.store.checkpoint().expect("checkpoints");
-    let file = &disk.files()["store/meta.redb"];
-    for (block, _) in (0..).zip(file.chunks(4096)).filter(|it| it.1 == [b'w'; 4096]) {
-        disk.flip_bit("store/meta.redb", block * 4096, 0).expect("it exists");
-    }
-    let plan = try_start(&disk.kill()).expect("starts").plan;
-    assert!(matches!(plan, Plan::SetAside { .. }), "{plan:?}");
-}
-
-fn start_with_reserve(disk: &MemDisk) -> Started<MemDisk> {
-    let options = holdfast_fsm::StoreOptions { reserve: true, ..options() };
-    start(home(disk), disk.clone(), options).expect("starts")
-}
-
 #[test]
 fn stale_store_is_emptied_only_after_the_rebuild_and_only_for_space() {
     for (applied, is_full, left) in [(19, true, 100), (20, false, 100), (20, true, 0)] {
@@ -253,28 +182,5 @@ fn stale_store_is_emptied_only_after_the_rebuild_and_only_for_space() {
         (0..2).for_each(|_| started.store.make_room());
         assert_eq!(started.store.low(), is_full);
         assert_eq!(disk.files()["store/stale-1.redb"].len(), left);
-    }
-}
-
-#[test]
-fn store_gives_its_space_only_to_a_valid_snapshot() {
-    for is_valid in [false, true] {
-        let (disk, mut leader) = (formed(), fresh());
-        let mut started = start_with_reserve(&disk);
-        for (store, keys) in [(&mut started.store, 200), (&mut leader, 201)] {
-            for key in 0..keys {
-                apply_one(store, None, &put(&format!("{key}"), &"w".repeat(30_000)));
-            }
-            store.checkpoint().expect("checkpoints");
-        }
-        let ((meta, mut chunks), files) = (snapshot(&mut leader), started.log.snapshots());
-        chunks.pop_if(|_| !is_valid);
-        let mut file = files.create(&meta).expect("creates");
-        chunks.iter().for_each(|it| file.put_chunk(file.offset(), it).expect("writes"));
-        let meta = files.publish(file).expect("its CRCs are valid");
-        disk.set_budget(Some(disk.used()));
-        assert!(started.store.restore(&meta).is_err());
-        let kept = started.store.reopen().expect("reopens").last.index;
-        assert_eq!(kept, Index(if is_valid { 0 } else { 200 }));
     }
 }

@@ -1,94 +1,21 @@
 //! Streams of events.
 #![forbid(unsafe_code)]
 
+use crate::common::streams::{Fixture, append, at, create, on_stream};
 use crate::common::*;
-use crate::transactions::apply_at;
 use bytes::Bytes;
-use holdfast_consensus::Micros;
-use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_fsm::Ticket;
 use holdfast_fsm::records::{STREAMS_PREFIX, TableId};
-use holdfast_fsm::streams::StreamAnswer::{self, *};
+use holdfast_fsm::streams::StreamAnswer::*;
 use holdfast_fsm::streams::{
     APPENDED_MAX, Ack, Append, CONSUMERS_MAX, Change, EVENT_MAX, Settings, StreamCommand,
-    StreamOperation, StreamRequest, StreamRule,
+    StreamOperation, StreamRule,
 };
-use holdfast_fsm::view::{Events, LIST_MAX, Position};
-use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
-use holdfast_log::MemDisk;
-
-/// A store with the stream `s`, and its log time.
-struct Fixture(Metastore<MemDisk>, Micros);
-
-fn on_stream(deed: StreamOperation) -> StreamCommand {
-    StreamCommand::With { name: "s".to_owned(), incarnation: None, deed }
-}
-
-fn create(settings: Settings) -> StreamCommand {
-    StreamCommand::Create { name: "s".to_owned(), settings, at_ms: 1 }
-}
-
-fn append(expected: Option<u64>, events: &[&str]) -> StreamCommand {
-    let events = events.iter().map(|event| bytes(event)).collect();
-    on_stream(StreamOperation::Append(Append { expected, events, ..Append::default() }))
-}
+use holdfast_fsm::view::{LIST_MAX, Position};
 
 fn ack(consumer: &str, through: u64, rewind: bool) -> StreamCommand {
     on_stream(StreamOperation::Acknowledge { consumer: consumer.to_owned(), through, rewind })
-}
-
-const fn at(version: u64) -> StreamAnswer {
-    Done { incarnation: 1, version }
-}
-
-impl Fixture {
-    fn new(settings: Settings) -> Self {
-        let mut fixture = Self(fresh(), 0);
-        assert_eq!(fixture.apply(&create(settings)), at(0));
-        fixture
-    }
-
-    fn once(&mut self, ticket: Option<Ticket>, command: &StreamCommand) -> StreamAnswer {
-        self.request(ticket, &command.clone().into())
-    }
-
-    fn delete_acknowledged(&mut self, is_on: bool) {
-        let command = on_stream(StreamOperation::Alter(Change::default()));
-        let request = StreamRequest { command, delete_acknowledged: Some(is_on) };
-        assert!(matches!(self.request(None, &request), Done { .. }));
-    }
-
-    fn request(&mut self, ticket: Option<Ticket>, request: &StreamRequest) -> StreamAnswer {
-        let reply = apply_at(&mut self.0, self.1, request.encode(ticket, 1).expect("it encodes"));
-        match OnceAnswer::decode(&reply).expect("a response") {
-            OnceAnswer::Done(answer) | OnceAnswer::Before { answer, .. } => {
-                StreamAnswer::decode(&answer).expect("a response")
-            }
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn apply(&mut self, command: &StreamCommand) -> StreamAnswer {
-        self.once(None, command)
-    }
-
-    fn read(&self, from: &Position) -> Events {
-        self.0.view().events("s", from, LIST_MAX).expect("read").value.expect("it exists")
-    }
-
-    fn versions(&self, from: &Position) -> Vec<u64> {
-        self.read(from).events.iter().map(|event| event.version).collect()
-    }
-
-    /// Trims as a leader would. Returns the number of entries that this takes.
-    fn trim(&mut self) -> usize {
-        let mut entries = 0;
-        while self.0.view().trim_due().expect("read").value.1.is_some_and(|due| due <= self.1) {
-            assert!(matches!(self.apply(&StreamCommand::Trim), Trimmed(1..=256)));
-            entries += 1;
-        }
-        entries
-    }
 }
 
 #[test]
@@ -232,53 +159,6 @@ fn incarnations_increase_despite_clock_skew() {
             StreamCommand::Create { name: name.into(), settings: Settings::default(), at_ms };
         assert_eq!(fixture.apply(&create), Done { incarnation, version: 0 });
     }
-}
-
-/// Compares the stream with a model of event times and lengths.
-#[test]
-fn retention_by_age_and_size_matches_model() {
-    for seed in 0..20 {
-        let (mut random, mut settings) = (SplitMix64::new(seed), Settings::default());
-        let (mut fixture, mut kept, mut version) = (Fixture::new(settings), Vec::new(), 0);
-        for _ in 0..60 {
-            fixture.1 += random.between(0, 4) * 500;
-            if random.between(0, 5) == 0 {
-                // Events that expired under the old settings are removed permanently.
-                fixture.trim();
-                retain(&mut kept, settings, fixture.1);
-                let mut limit = |max| Some(random.between(0, max)).filter(|n| n % 4 > 0);
-                let (retention_ms, retention_bytes) = (Some(limit(20)), Some(limit(3000)));
-                let change = Change { retention_ms, retention_bytes, min_ack: None };
-                settings = change.of(settings);
-                fixture.apply(&on_stream(StreamOperation::Alter(change)));
-            } else {
-                let event = "e".repeat(usize::try_from(random.between(1, 9)).expect("small"));
-                let count = usize::try_from(random.between(1, 129)).expect("small");
-                fixture.apply(&append(Some(version), &vec![event.as_str(); count]));
-                kept.extend(std::iter::repeat_n((fixture.1, event.len() as u64), count));
-                version += count as u64;
-            }
-            fixture.trim();
-            retain(&mut kept, settings, fixture.1);
-            let Events { stream, events, .. } = fixture.read(&Position::After(0));
-            let first = version + 1 - kept.len() as u64;
-            assert!(events.iter().map(|event| event.version).eq(first..=version), "seed {seed}");
-            let bytes = kept.iter().map(|(_, length)| length).sum();
-            assert_eq!((stream.version, stream.trimmed, stream.bytes), (version, first - 1, bytes));
-        }
-        fixture.0.view().verify_digest().expect("digest and counts are those of the rows");
-    }
-}
-
-fn retain(kept: &mut Vec<(Micros, u64)>, settings: Settings, now: Micros) {
-    kept.retain(|(time, _)| settings.retention_ms.is_none_or(|ms| now < time + ms * 1000));
-    let (mut newer, enough) = (0, settings.retention_bytes.unwrap_or(u64::MAX));
-    let is_needed = |(_, length): &&(Micros, u64)| {
-        newer += length;
-        newer - length < enough
-    };
-    let needed = kept.iter().rev().take_while(is_needed).count();
-    kept.drain(..kept.len() - needed);
 }
 
 #[test]

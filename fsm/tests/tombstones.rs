@@ -1,8 +1,8 @@
 //! Garbage collection of tombstones.
 #![forbid(unsafe_code)]
 
+use crate::common::timed::apply_at;
 use crate::common::*;
-use crate::transactions::apply_at;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, Index, MemberId, Micros};
 use holdfast_fsm::Metastore;

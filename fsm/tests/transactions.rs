@@ -1,6 +1,7 @@
 //! Transactions and key TTLs.
 #![forbid(unsafe_code)]
 
+use crate::common::timed::{apply_at, put_with_ttl, value};
 use crate::common::*;
 use bytes::Bytes;
 use holdfast_consensus::traits::StateMachine;
@@ -13,10 +14,6 @@ use holdfast_fsm::transaction::{
 use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
 use holdfast_log::MemDisk;
 
-pub(crate) fn put_with_ttl(key: &str, value: &str, ttl_ms: Option<u64>) -> Operation {
-    Operation::Put { key: bytes(key), value: bytes(value), ttl_ms }
-}
-
 fn get(key: &str) -> Operation {
     Operation::Get { key: bytes(key) }
 }
@@ -27,16 +24,6 @@ fn remove(key: &str) -> Operation {
 
 fn then(operations: Vec<Operation>) -> Transaction {
     Transaction { then: operations, ..Transaction::default() }
-}
-
-/// Applies an encoded command at this log time, and returns its reply.
-pub(crate) fn apply_at(machine: &mut Metastore<MemDisk>, time: Micros, command: Bytes) -> Bytes {
-    let index = machine.applied().last.index.0 + 1;
-    let mut entry = entry(index, Body::Command(command));
-    entry.time = time;
-    let mut replies = Vec::new();
-    machine.apply(&run(vec![entry]), &mut replies).expect("the entry applies");
-    replies.remove(0).1
 }
 
 fn done(reply: &Bytes) -> TransactionAnswer {
@@ -59,10 +46,6 @@ fn expire(machine: &mut Metastore<MemDisk>, time: Micros, keys: &[(&str, u64)]) 
     let keys = keys.iter().map(|(key, modified)| Expired { key: bytes(key), modified: *modified });
     let command = Expire { keys: keys.collect() }.encode(1).expect("valid");
     ExpireAnswer::decode(&apply_at(machine, time, command)).expect("a response")
-}
-
-fn value(machine: &Metastore<MemDisk>, key: &str) -> Option<Bytes> {
-    machine.view().kv_get(key.as_bytes()).expect("read").value.map(|row| row.value)
 }
 
 fn expires_at(machine: &Metastore<MemDisk>, key: &str) -> Option<Micros> {

@@ -1,50 +1,14 @@
 //! A store whose checkpoints run on another thread.
 #![forbid(unsafe_code)]
 
+use crate::common::writeback::{open_with_worker, with_pending_checkpoint, write};
 use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_fsm::{Metastore, StoreOptions, Writeback};
+use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, Op};
-use std::sync::mpsc::{Receiver, channel};
-
-/// The overlay holds the changes of two checkpoints, and each step writes one row.
-const CACHE: usize = 128 << 10;
-
-fn open_with_worker(disk: &MemDisk) -> (Metastore<MemDisk>, Receiver<Writeback>) {
-    let options = StoreOptions { cache_bytes: CACHE, ..options() };
-    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
-    let (sender, checkpoints) = channel();
-    machine.write_behind(move |due| sender.send(due).expect("the test listens"));
-    (machine, checkpoints)
-}
-
-/// Overwrites the same keys, so that their pages are freed and reused.
-fn write(machine: &mut Metastore<MemDisk>, count: u64) {
-    for _ in 0..count {
-        let index = machine.applied().last.index.0;
-        apply_one(machine, None, &put(&format!("k{}", index % 20), &format!("{index:>1500}")));
-    }
-}
-
-/// A store that has applied 120 entries, with a durable checkpoint at 40 and a pending one at 80.
-fn with_pending_checkpoint(disk: &MemDisk) -> (Metastore<MemDisk>, Writeback) {
-    let (mut machine, checkpoints) = open_with_worker(disk);
-    write(&mut machine, 40);
-    machine.checkpoint().expect("the checkpoint completes");
-    write(&mut machine, 40);
-    checkpoints.try_iter().for_each(Writeback::finish);
-    let syncs = disk.counts().store.syncs;
-    assert_eq!(machine.begin_checkpoint().expect("the checkpoint starts").durable.index, Index(40));
-    write(&mut machine, 40);
-    assert_eq!(machine.begin_checkpoint().expect("polled").durable.index, Index(40));
-    assert_eq!(disk.counts().store.syncs, syncs, "nothing has waited for the disk");
-    let due = checkpoints.try_recv().expect("the worker has a checkpoint");
-    std::mem::forget(checkpoints);
-    (machine, due)
-}
 
 #[test]
 fn pending_checkpoint_blocks_nothing_and_is_durable_only_at_end() {
@@ -77,27 +41,6 @@ fn store_requests_checkpoint_and_leaves_io_to_worker() {
     let before = disk.trace_hash();
     machine.begin_checkpoint().expect("the checkpoint starts");
     assert_eq!(disk.trace_hash(), before);
-}
-
-#[test]
-fn crash_during_writeback_keeps_reported_checkpoint() {
-    let mut found = Vec::new();
-    for (steps, loses_power) in (0..40).chain([80, 4000]).flat_map(|n| [(n, true), (n, false)]) {
-        let disk = MemDisk::new();
-        let (mut machine, due) = with_pending_checkpoint(&disk);
-        (0..steps).take_while(|_| due.step()).for_each(drop);
-        let reported = machine.begin_checkpoint().expect("polled").durable.index;
-        drop(machine);
-        let before = disk.trace_hash();
-        assert!(!due.step() && disk.trace_hash() == before, "a closed store writes nothing");
-        let again = open(&if loses_power { disk.crash(&mut LoseAll) } else { disk.kill() });
-        again.view().verify_digest().expect("it is intact");
-        assert!(again.applied().last.index >= reported, "{steps} steps");
-        found.push(again.applied().last.index.0);
-    }
-    found.sort_unstable();
-    found.dedup();
-    assert_eq!(found, [40, 80]);
 }
 
 #[test]

@@ -1,11 +1,8 @@
 //! The log's integration tests, in one binary so that shared code is compiled once.
 #![forbid(unsafe_code)]
 
+mod common;
 mod conformance;
-mod corruption;
-mod crash;
-mod explore;
-mod explore_data_dir;
 mod failed_sync;
 mod large_writes;
 mod recovery;

@@ -1,7 +1,7 @@
 //! Tests of the recovery rules: torn writes, corruption, fencing and rejection.
 #![expect(clippy::unwrap_used, reason = "tests may panic on unexpected errors")]
 
-use bytes::Bytes;
+use crate::common::entries::{OPTIONS, OWNER, append, batch, command, open};
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::reconcile::{Mismatch, Next};
@@ -11,31 +11,8 @@ use holdfast_consensus::{
 };
 use holdfast_log::inspect::{records, verify};
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
-use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner, RealDisk};
+use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner};
 use std::collections::BTreeMap;
-
-const OPTIONS: LogOptions = LogOptions { segment_bytes: 32 << 10 };
-const OWNER: MemberId = MemberId(7);
-
-pub(crate) fn open<D: Disk>(disk: &D) -> Result<Log<D>, LogFault> {
-    Log::open(disk.clone(), Owner { member: OWNER, ..Owner::default() }, OPTIONS)
-}
-
-pub(crate) fn command(term: u64, index: u64, len: usize) -> Entry {
-    let mut payload = vec![index.to_le_bytes()[0]; len.max(8)];
-    payload[..8].copy_from_slice(&index.to_le_bytes());
-    Entry { id: LogId::new(term, index), time: index, body: Body::Command(Bytes::from(payload)) }
-}
-
-pub(crate) fn batch(seq: u64, from: u64, to: u64, len: usize) -> Persist {
-    let append = Entries::new((from..=to).map(|i| command(1, i, len)).collect()).unwrap();
-    let hard = Some(HardState { term: Term(1), voted_for: Some(MemberId(3)) });
-    Persist { seq: Seq(seq), truncate_from: None, append, hard }
-}
-
-pub(crate) fn append<D: Disk>(log: &mut Log<D>, seq: u64, from: u64, to: u64) {
-    assert_eq!(log.persist(&[batch(seq, from, to, 100)]), Ok(Seq(seq)));
-}
 
 /// Writes three batches: entries 1..=2, 3..=4 and 5..=6. The last is after the durable position.
 fn three_batches() -> MemDisk {
@@ -709,46 +686,6 @@ fn open_does_not_reset_to_a_newer_snapshot() {
     let found = log.recovered();
     assert_eq!((found.base, found.last, found.first), (meta.last, meta.last, Index(51)));
     assert_eq!(found.hard.term, Term(1));
-}
-
-#[test]
-fn reads_run_concurrently_with_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = RealDisk::open(dir.path()).unwrap();
-    let mut log = open(&disk).unwrap();
-    append(&mut log, 1, 1, 1);
-    let reader = log.reader();
-    let done = &std::sync::atomic::AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let readers: Vec<_> = (0..2)
-            .map(|_| {
-                let reader = reader.clone();
-                scope.spawn(move || {
-                    let (mut seen, mut last) = (0u64, Index(1));
-                    while !done.load(std::sync::atomic::Ordering::Acquire) {
-                        let next = last.next();
-                        match reader.read(next, next, 1 << 20) {
-                            Ok(entries) => {
-                                assert_eq!(entries.as_slice()[0], command(1, next.0, 300));
-                                (last, seen) = (next, seen + 1);
-                            }
-                            Err(LogFault::Refused(_)) => std::thread::yield_now(),
-                            Err(fault) => panic!("{fault}"),
-                        }
-                    }
-                    seen
-                })
-            })
-            .collect();
-        for n in 2..=200 {
-            assert_eq!(log.persist(&[batch(n, n, n, 300)]), Ok(Seq(n)));
-        }
-        done.store(true, std::sync::atomic::Ordering::Release);
-        for reader in readers {
-            assert!(reader.join().unwrap() > 0);
-        }
-    });
-    assert_eq!(log.reader().read(Index(1), Index(200), usize::MAX).unwrap().len(), 200);
 }
 
 #[test]

@@ -208,7 +208,8 @@ fn restarts_ignore_a_base_that_compaction_has_passed() {
     let open =
         || Log::open(disk.clone(), Owner::default(), options.clone()).expect("the log opens");
     let mut log = open();
-    log.persist(&[crate::recovery::batch(1, 1, 52, 20_000)]).expect("it starts a second segment");
+    log.persist(&[crate::common::entries::batch(1, 1, 52, 20_000)])
+        .expect("it starts a second segment");
     let snapshot = SnapshotMeta { last: LogId::new(1, 3), time: 3, ..SnapshotMeta::default() };
     assert_eq!(log.reset(&snapshot), Ok(LogId::new(1, 52)));
     let first = log.compact(Index(52)).expect("the first segment is removed");

@@ -1,22 +1,15 @@
 //! Corruption of synced data. A member with a corrupt log starts and is repaired by its peers.
 //! Until then it acknowledges only what it can verify.
 
+use crate::common::damage::{SECOND, corrupt_entries, put, write};
 use holdfast_consensus::event::RoleKind;
-use holdfast_consensus::job::{Call, Lane};
+use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::Command;
 use holdfast_log::inspect;
 use holdfast_sim::profile::Setup;
 use holdfast_sim::trace::Trace;
 use holdfast_sim::world::World;
 use holdfast_sim::world::script::Script;
-
-const SECOND: u64 = 1_000_000;
-
-fn put(n: u64) -> Command {
-    let key = format!("k{n}").into_bytes().into();
-    Command::KvPut { key, value: format!("value {n}").into_bytes().into() }
-}
 
 /// A cluster in which `k0..k9` are acknowledged, applied everywhere and known to be durable.
 fn cluster(seed: u64, names: &[&str]) -> Script {
@@ -31,27 +24,8 @@ fn cluster(seed: u64, names: &[&str]) -> Script {
     script
 }
 
-fn write(script: &mut Script, node: usize, n: u64) {
-    let outcome = script.propose(node, &put(n)).expect("every property holds");
-    assert!(matches!(outcome, Some(Outcome::Committed { .. })), "{n}: {outcome:?}");
-}
-
 fn three(seed: u64) -> Script {
     cluster(seed, &["anna", "bert", "cleo"])
-}
-
-/// Flips a bit in the body of each of these entries on a node that is down.
-fn corrupt_entries(script: &mut Script, node: usize, indexes: &[u64]) {
-    assert!(!script.is_running(node));
-    let records = inspect::records(&script.disk(node)).expect("a log").map(Result::unwrap);
-    let found: Vec<_> = records
-        .filter(|r| r.kind == "entry" && indexes.contains(&r.index.0))
-        .map(|r| (r.file, r.offset + r.len - 9))
-        .collect();
-    assert!(found.len() >= indexes.len(), "{found:?}");
-    for (file, offset) in found {
-        script.flip(node, &file, offset, 3).expect("there");
-    }
 }
 
 /// Corrupts both copies of the newest segment's header on a stopped node. Recovery cannot place its
@@ -108,38 +82,6 @@ fn corrupt_majority_recovers_from_intact_copies() {
     assert!((0..3).all(|node| script.status(node).is_some_and(|s| s.damaged.is_none())));
     write(&mut script, 1, 10);
     script.settle().expect("every acknowledged write is there");
-}
-
-/// The longest log has a corrupt entry that the only other running member has compacted. Neither
-/// can lead.
-#[test]
-fn compacted_entry_is_repaired_by_snapshot_without_a_leader() {
-    for (seed, applied) in [(1, true), (2, false), (3, true), (4, false)] {
-        let setup = Setup { segment_bytes: 32 << 10, snapshot_entries: 20, ..Setup::quiet(3) };
-        let mut script = World::scripted(seed, &["anna", "bert", "cleo"], setup, Trace::default());
-        script.start_all();
-        script.run_until_serving().expect("a healthy cluster serves");
-        let leader = script.leader().expect("serving");
-        let (corrupted, donor) = ((leader + 1) % 3, (leader + 2) % 3);
-        script.stall_lane(corrupted, if applied { Lane::Build } else { Lane::Apply });
-        (0..60).for_each(|n| write(&mut script, leader, n));
-        script.run_for(2 * SECOND).expect("every property holds");
-        assert!(script.entries(donor).expect("a log").iter().all(|entry| entry.id.index.0 > 7));
-        script.crash(donor, true);
-        write(&mut script, leader, 60);
-        script.crash(leader, true);
-        script.crash(corrupted, true);
-        script.free_lane(corrupted, if applied { Lane::Build } else { Lane::Apply });
-        corrupt_entries(&mut script, corrupted, &[7]);
-        for node in [corrupted, donor] {
-            script.start(node).expect("starts");
-        }
-        let leads = |world: &World| world.leader() == Some(corrupted);
-        assert_eq!(script.run_until_true(leads, script.now() + 5 * SECOND), Ok(true), "{seed}");
-        write(&mut script, donor, 61);
-        script.start(leader).expect("starts");
-        script.settle().expect("every acknowledged write is there");
-    }
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! Exported histories.
 
-use crate::contract::run;
 use holdfast_sim::history::recorder::Recorder;
-use holdfast_sim::history::search::{Outcome, check};
-use holdfast_sim::history::{Action, NOTHING, lines};
+use holdfast_sim::history::{Action, NOTHING};
 
 #[test]
 fn edn_keeps_the_order_and_retires_a_process_with_an_unknown_outcome() {
@@ -22,14 +20,4 @@ fn edn_keeps_the_order_and_retires_a_process_with_an_unknown_outcome() {
 {:process 0, :type :info, :f :write, :value ["k" "a~1"]}
 "#;
     assert_eq!(recorder.history().to_edn(), expected);
-}
-
-#[test]
-fn exported_run_is_linearizable_until_it_is_corrupted() {
-    let text = String::from_utf8(run("replay 1 --history -").stdout).expect("UTF-8");
-    let outcome = |text: &str| check(&lines::parse(text).expect("valid"), 200_000, &mut |_| {});
-    assert_eq!(outcome(&text), Outcome::Linearizable);
-    let corrupted = text.replace(r#""ok","f":"write""#, r#""fail","f":"write""#);
-    assert!(matches!(outcome(&corrupted), Outcome::Fails(_)));
-    assert_eq!(run("replay 1 --scenario orphan-sweep --history -").status.code(), Some(2));
 }

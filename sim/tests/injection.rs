@@ -13,7 +13,6 @@ use holdfast_sim::scenario::repair_without_scrub;
 use holdfast_sim::trace::Trace;
 use holdfast_sim::world::script::Script;
 use holdfast_sim::world::{World, durable_lengths};
-use std::collections::BTreeMap;
 
 /// Returns the disk of a stopped single member with a few topics.
 fn member() -> MemDisk {
@@ -114,22 +113,6 @@ fn invalid_requests_change_nothing() {
     assert!(error_of(Corruption::Flip { file, offset: bytes, bit: 0 }).contains("a range of 1"));
     assert!(error_of(Corruption::Lose { file: "log/none".into() }).starts_with("log/none"));
     assert!(inspect::verify(&disk).expect("it can be read").healthy());
-}
-
-/// The test samples every nth byte. `holdfast-sim flip-every-byte` covers all of them.
-const STRIDE: u64 = 257;
-
-#[test]
-fn flipped_bits_lose_no_data() {
-    let bench = Bench::new(1).expect("the cluster");
-    assert!(bench.files().iter().filter(|(path, _)| path.starts_with("log/0")).count() >= 3);
-    let mut endings = BTreeMap::new();
-    for number in (0..bench.places()).step_by(usize::try_from(STRIDE).unwrap_or(1)) {
-        let ending = bench.flip(number).unwrap_or_else(|violation| panic!("{violation}"));
-        *endings.entry(ending).or_insert(0) += 1;
-    }
-    assert!(endings.contains_key(&Ending::Harmless), "{endings:?}");
-    assert!(endings.contains_key(&Ending::Repaired), "{endings:?}");
 }
 
 #[test]

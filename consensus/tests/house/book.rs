@@ -93,8 +93,10 @@ fn no_page_or_message_advises_destroying_a_directory() {
         [" rm -", "`rm -", "with empty data director", "empty data_dir", "move everything"];
     phrases.extend(others.map(str::to_owned));
     let is_product = |path: &str| !["test", "sim/", "chaos/"].iter().any(|it| path.contains(it));
-    let sources =
-        workspace().into_iter().filter(|it| is_product(&it.path)).map(|it| (it.path, it.text));
+    let sources = workspace()
+        .iter()
+        .filter(|source| is_product(&source.path))
+        .map(|source| (source.path.clone(), source.text.clone()));
     for (name, text) in book_pages().chain(sources) {
         let words = text.split_whitespace().filter(|word| !["\\", "///", "//!"].contains(word));
         let text = words.collect::<Vec<_>>().join(" ").to_lowercase();

@@ -167,23 +167,3 @@ fn small_writes_rarely_snapshot_large_state() {
     let between: Vec<_> = taken.windows(2).skip(1).map(|pair| pair[1] - pair[0]).collect();
     assert!(!between.is_empty() && between.iter().all(|entries| *entries > 1000), "{taken:?}");
 }
-
-#[test]
-fn members_stagger_snapshots_under_load() {
-    let config = ReplicaConfig { snapshot_entries: 100, ..ReplicaConfig::new(MemberId(1)) };
-    let mut world = World::new(11, 3, config);
-    world.run_until(2 * SECOND);
-    let mut taken = [const { std::collections::BTreeSet::new() }; 3];
-    for _ in 0..600 {
-        world.burst(0, |world| {
-            for n in 0..20 {
-                let command = MemoryCommand::Add { name: format!("{n:>2000}"), amount: 1 }.encode();
-                world.call(0, Call::Propose { command });
-            }
-        });
-        advance(&mut world, 20 * MS);
-        (0..3).for_each(|node| _ = taken[node].insert(world.status(node).snapshot));
-    }
-    let [first, second, third] = taken.map(|indexes| indexes.len());
-    assert!(first < second && second < third, "{first}, {second} and {third} snapshots");
-}

@@ -1,6 +1,20 @@
 //! Shared test helpers: entries, random histories, and stores on an in-memory disk.
 #![allow(dead_code, reason = "each test file uses its own part")]
 
+pub(crate) mod compaction;
+pub(crate) mod crash;
+pub(crate) mod explain;
+pub(crate) mod full;
+pub(crate) mod mvcc_pages;
+pub(crate) mod mvcc_space;
+pub(crate) mod overlay;
+pub(crate) mod replica;
+pub(crate) mod rot;
+pub(crate) mod start;
+pub(crate) mod streams;
+pub(crate) mod timed;
+pub(crate) mod writeback;
+
 use bytes::Bytes;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::{Contact, SnapshotSink, SnapshotSource, StateMachine};

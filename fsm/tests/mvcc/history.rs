@@ -1,4 +1,4 @@
-use super::{COMPACTED, Replica, SECOND, all, delete, put};
+use crate::common::replica::{COMPACTED, Replica, SECOND, all, delete, put};
 use crate::common::{self, apply_one, fresh};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Enable, Expire, Grant, Renew, Revoke, Trim};

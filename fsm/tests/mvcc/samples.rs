@@ -1,6 +1,6 @@
 //! Commands, responses and rows whose encodings are frozen.
 
-use super::{COMPACTED, Replica, all, delete, put};
+use crate::common::replica::{COMPACTED, Replica, all, delete, put};
 use crate::common::{fresh, snapshot};
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Enable, Expire, Grant, Renew, Revoke, Trim};
 use holdfast_fsm::mvcc::{

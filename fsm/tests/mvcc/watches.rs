@@ -1,4 +1,4 @@
-use super::{COMPACTED, Replica, SECOND, all, delete, put};
+use crate::common::replica::{COMPACTED, Replica, SECOND, all, delete, put};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Trim};
 use holdfast_fsm::mvcc::{KeyRange, KeyValue, Notification, Retention, WatchRequest, Watchers};

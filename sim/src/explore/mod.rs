@@ -50,6 +50,8 @@ mod search;
 mod subsumption;
 mod table;
 #[cfg(test)]
+mod test_bounds;
+#[cfg(test)]
 mod tests;
 
 use crate::check::{Verdict, Violation};

@@ -1,19 +1,11 @@
-//! Runs small searches to completion. Also refutes false claims, which shows that the search
-//! reaches the relevant states.
+//! Refutes false claims, which shows that the search reaches the relevant states.
 
 use super::initial_state::{deliver_all, members, step};
 use super::local::MemberInput;
 use super::membership_changes::MembershipRequest;
+use super::test_bounds::{joining, leaving, run, small};
 use super::*;
 use holdfast_consensus::{Index, MemberId};
-
-fn small() -> Bounds {
-    Bounds { nodes: 2, terms: 2, lapses: 2, entries: 1, crashes: 1, losses: 1, ..Bounds::default() }
-}
-
-fn run(bounds: &Bounds) -> Report {
-    explore(bounds, &mut |_, _| {})
-}
 
 /// Searches for a history that a claim forbids, and returns the path to it.
 fn refute(bounds: &Bounds, claim: &dyn Fn(&History) -> bool) -> Vec<String> {
@@ -25,28 +17,6 @@ fn refute(bounds: &Bounds, claim: &dyn Fn(&History) -> bool) -> Vec<String> {
     let found = report.found.expect("the claim is false");
     assert_eq!(found.violation.property, "claim", "{}", found.violation);
     found.path
-}
-
-#[test]
-fn two_members_are_safe_with_a_crash_and_a_late_message() {
-    let report = run(&small());
-    assert!(report.complete && report.found.is_none(), "{report:?}");
-    assert!(report.distinct > 10_000, "{report:?}");
-    let again = run(&small());
-    assert_eq!((report.steps, report.distinct), (again.steps, again.distinct), "deterministic");
-}
-
-#[test]
-fn three_members_are_safe_over_two_elections() {
-    let report = run(&Bounds { entries: 0, crashes: 0, flight: 4, ..Bounds::default() });
-    assert!(report.complete && report.found.is_none(), "{report:?}");
-    assert!(report.distinct > 100_000, "{report:?}");
-}
-
-#[test]
-fn reads_cover_earlier_commits() {
-    let report = run(&Bounds { crashes: 0, losses: 0, reads: 1, ..small() });
-    assert!(report.complete && report.found.is_none(), "{report:?}");
 }
 
 #[test]
@@ -76,19 +46,6 @@ fn depth_and_state_limits_end_the_search() {
     assert!(!report.complete && report.distinct > 500, "{report:?}");
 }
 
-/// Three voters and one membership change, with no machine to add.
-fn leaving() -> (Bounds, Changes) {
-    let bounds = Bounds { terms: 1, lapses: 2, entries: 0, flight: 12, ..Bounds::default() };
-    (bounds, Changes { changes: 1, ..Changes::default() })
-}
-
-/// One voter, and a learner that may be promoted.
-fn joining() -> (Bounds, Changes) {
-    let (bounds, changes) = leaving();
-    let changes = Changes { voters: 1, learners: 1, ..changes };
-    (Bounds { nodes: 2, ..bounds }, changes)
-}
-
 /// Like `refute`, with membership changes.
 fn refute_change((bounds, changes): (Bounds, Changes), claim: &dyn Fn(&History) -> bool) -> String {
     let also = |history: &History| match claim(history) {
@@ -99,32 +56,6 @@ fn refute_change((bounds, changes): (Bounds, Changes), claim: &dyn Fn(&History) 
     let found = report.found.expect("the claim is false");
     assert_eq!(found.violation.property, "claim", "{}", found.violation);
     found.path.join("\n")
-}
-
-#[test]
-fn membership_changes_are_safe() {
-    for (bounds, changes) in [leaving(), joining()] {
-        let report = explore_changes(&bounds, &changes, &mut |_, _| {});
-        assert!(report.complete && report.found.is_none(), "{report:?}");
-        assert!(report.distinct > 500, "{report:?}");
-    }
-}
-
-#[test]
-fn membership_changes_are_safe_with_snapshots_and_transfers() {
-    let (bounds, changes) = leaving();
-    let changes = Changes { transfers: 1, snapshots: 1, ..changes };
-    let report =
-        explore_changes(&Bounds { crashes: 0, lapses: 1, ..bounds }, &changes, &mut |_, _| {});
-    assert!(report.complete && report.found.is_none(), "{report:?}");
-}
-
-#[test]
-fn removed_leader_may_lead_until_its_transfer() {
-    let (bounds, changes) = leaving();
-    let bounds = Bounds { crashes: 0, lapses: 1, entries: 1, beats: 1, ..bounds };
-    let report = explore_changes(&bounds, &changes, &mut |_, _| {});
-    assert!(report.complete && report.found.is_none(), "{report:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use holdfast_fsm::{Answer, Command, Current, Once, OnceAnswer, Ticket};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long a response is stored at most, and at least.
-pub(crate) const RESPONSE_TTL: Micros = 24 * 60 * 60 * 1_000_000;
+pub const RESPONSE_TTL: Micros = 24 * 60 * 60 * 1_000_000;
 const RESPONSE_MIN_AGE: Micros = 60 * 1_000_000;
 const RESPONSES_MAX: usize = 131_072;
 /// The most bytes of values that a stored response contains.

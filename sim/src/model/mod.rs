@@ -52,6 +52,7 @@ mod topics;
 mod transactions;
 
 pub use changes::Change;
+pub use idempotency::RESPONSE_TTL;
 pub use limits::is_name;
 pub use mismatch::Mismatch;
 pub use mvcc::WatchClient;
@@ -61,7 +62,6 @@ pub use request::{Unspecified, describe};
 pub use streams::Stream;
 pub use tombstones::Resource;
 
-pub(crate) use idempotency::RESPONSE_TTL;
 pub(crate) use keys::is_internal;
 pub(crate) use sessions::{SESSION_TTL, SWEEP_INTERVAL};
 pub(crate) use tombstones::REPORT_TIMEOUT;

@@ -29,6 +29,11 @@ impl Session {
 }
 
 impl Model {
+    /// Returns the ids of the sessions, in ascending order.
+    pub fn session_ids(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.sessions.keys().copied()
+    }
+
     /// Calls `run` if the sequence number is new. Returns the response, and `by` if `run` was called.
     pub(super) fn in_session(
         &mut self,

@@ -1,7 +1,7 @@
 //! Traces: every transition of a run as a typed value.
 //!
 //! A disabled trace allocates nothing, and an enabled trace does not affect the run
-//! (`sim/tests/campaign.rs` compares the hashes). Times are microseconds of virtual time. [`text`]
+//! (`sim/tests/long/campaign.rs` compares the hashes). Times are microseconds of virtual time. [`text`]
 //! renders a recording as aligned lines, [`html`] as an interactive page, [`svg`] as a static
 //! figure, and [`tla`] as a module that TLC validates against the specification.
 

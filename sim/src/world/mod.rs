@@ -66,7 +66,7 @@ use holdfast_consensus::message::Message;
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Ticket};
 use holdfast_log::mem_disk::DiskCounts;
 #[cfg(feature = "metastore")]
-pub use metastore::commands::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
+pub use metastore::commands::{EFFECTS, HELD_BACK, HISTORY_MARKS, Lockstep, UPGRADED};
 #[cfg(feature = "metastore")]
 pub(crate) use metastore::frames::Frame;
 use network::Network;

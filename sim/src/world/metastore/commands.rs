@@ -21,7 +21,7 @@ use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, Micros, Ticket};
 use holdfast_fsm::command::kind;
 use holdfast_fsm::{Answer, StoreOptions};
-use lockstep::Lockstep;
+pub use lockstep::Lockstep;
 use std::collections::BTreeMap;
 
 /// The length of a slot.

@@ -31,10 +31,11 @@ fn violation(why: impl Display) -> Violation {
     conformance::violation("a single store under generated commands", why)
 }
 
-/// A store and a model that have applied the same entries.
-pub(super) struct Lockstep {
-    store: Metastore<MemDisk>,
-    model: Model,
+/// A store and a model that have applied the same entries. It is public for the long tests.
+#[doc(hidden)]
+pub struct Lockstep {
+    pub store: Metastore<MemDisk>,
+    pub model: Model,
     choices: Choices,
     workload: Workload,
     /// The entries that only the model has applied so far.
@@ -44,7 +45,7 @@ pub(super) struct Lockstep {
 }
 
 impl Lockstep {
-    pub(super) fn new(store: Metastore<MemDisk>, mut model: Model, seed: u64) -> Self {
+    pub fn new(store: Metastore<MemDisk>, mut model: Model, seed: u64) -> Self {
         let header = store.header();
         let origin =
             Origin { cluster: header.cluster, epoch: header.state_epoch, group: header.group };
@@ -61,16 +62,12 @@ impl Lockstep {
         }
     }
 
-    pub(super) fn with_history(self, has_history: bool) -> Self {
+    pub fn with_history(self, has_history: bool) -> Self {
         Self { watching: has_history.then(Watching::default), ..self }
     }
 
     /// Runs this many rounds, and shows each entry to `observe` once the store has applied it.
-    pub(super) fn run(
-        &mut self,
-        rounds: u64,
-        observe: &mut dyn FnMut(&Entry, &Expected),
-    ) -> Verdict {
+    pub fn run(&mut self, rounds: u64, observe: &mut dyn FnMut(&Entry, &Expected)) -> Verdict {
         for _ in 0..rounds {
             self.workload.focus = Family::ALL.get(self.choices.pick("focus", 8)).copied();
             if self.choices.chance("floods", 15) {
@@ -170,7 +167,7 @@ impl Lockstep {
     }
 
     /// Fills a stream with consumers, or a topic with schemas, to one above the limit.
-    fn flood(&mut self) -> Verdict {
+    pub fn flood(&mut self) -> Verdict {
         let stream = self.model.streams.live.keys().next().cloned();
         let topic =
             self.model.topics.iter().next().map(|(name, it)| (name.clone(), it.incarnation));
@@ -196,7 +193,7 @@ impl Lockstep {
     }
 
     /// Generates this many commands at the current log time.
-    fn repeat(
+    pub fn repeat(
         &mut self,
         count: u64,
         mut command: impl FnMut(u64) -> Result<Bytes, CodecError>,
@@ -206,7 +203,7 @@ impl Lockstep {
     }
 
     /// Applies an entry to the model, and adds it to the store's next batch.
-    fn push(&mut self, time: Micros, body: Body) -> Verdict {
+    pub fn push(&mut self, time: Micros, body: Body) -> Verdict {
         let id = LogId::new(self.store.header().last.term.0.max(1), self.model.applied().0 + 1);
         let entry = Entry { id, time, body };
         let expected = self.model.apply(&entry).map_err(violation)?;
@@ -218,7 +215,7 @@ impl Lockstep {
     }
 
     /// Applies the batch to the store, and checks its responses and change records.
-    fn flush(&mut self, observe: &mut dyn FnMut(&Entry, &Expected)) -> Verdict {
+    pub fn flush(&mut self, observe: &mut dyn FnMut(&Entry, &Expected)) -> Verdict {
         let (batch, mut replies) = (std::mem::take(&mut self.batch), Vec::new());
         let entries = batch.iter().map(|(entry, _)| entry.clone()).collect();
         let Some(entries) = Entries::new(entries) else { return Ok(()) };
@@ -266,13 +263,10 @@ impl Lockstep {
         Ok(())
     }
 
-    fn compare(&mut self) -> Verdict {
+    pub fn compare(&mut self) -> Verdict {
         let view = self.store.view();
         let digest = view.verify_digest().map_err(Mismatch::from);
         digest.and_then(|_| self.model.compare(&view)).map_err(violation)?;
         self.store.checkpoint().map(drop).map_err(violation)
     }
 }
-
-#[cfg(test)]
-mod tests;

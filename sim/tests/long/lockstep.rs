@@ -1,11 +1,14 @@
 //! The store against the model, without a cluster.
 
-use super::*;
-use crate::model::describe;
-use holdfast_consensus::ClusterId;
+use bytes::Bytes;
+use holdfast_consensus::codec::CodecError;
+use holdfast_consensus::{Body, ClusterId, Entry, Micros};
 use holdfast_fsm::mvcc::{MvccCommand, Op, Put, Retention, Txn};
 use holdfast_fsm::records::TableId;
-use holdfast_fsm::{Command, Once, SessionRef, StoreOptions, Ticket};
+use holdfast_fsm::{Command, Metastore, Once, SessionRef, StoreOptions, Ticket};
+use holdfast_log::MemDisk;
+use holdfast_sim::model::{Expected, Model, RESPONSE_TTL, describe};
+use holdfast_sim::world::Lockstep;
 use std::collections::BTreeMap;
 
 /// Every response that the generated commands must reach, as words of its description. The limits
@@ -57,18 +60,16 @@ impl Words {
     }
 }
 
-impl Lockstep {
-    /// Applies the pending entries, compares the states, and returns the words of the responses.
-    fn settle(&mut self) -> Words {
-        let mut words = Words::default();
-        self.flush(&mut |entry, expected| words.count(entry, expected)).expect("equal responses");
-        self.compare().expect("equal states");
-        words
-    }
+/// Applies the pending entries, compares the states, and returns the words of the responses.
+fn settle(both: &mut Lockstep) -> Words {
+    let mut words = Words::default();
+    both.flush(&mut |entry, expected| words.count(entry, expected)).expect("equal responses");
+    both.compare().expect("equal states");
+    words
+}
 
-    fn send(&mut self, time: Micros, command: Result<Bytes, CodecError>) {
-        self.push(time, Body::Command(command.expect("encodes"))).expect("specified");
-    }
+fn send(both: &mut Lockstep, time: Micros, command: Result<Bytes, CodecError>) {
+    both.push(time, Body::Command(command.expect("encodes"))).expect("specified");
 }
 
 #[test]
@@ -98,13 +99,17 @@ fn revision_history_conforms_to_the_model_under_generated_commands() {
 fn a_trim_stops_within_a_revision_at_its_limits_and_the_next_one_continues() {
     for (keys, length) in [(100, 1), (3, 150 << 10)] {
         let mut both = fresh(0);
-        both.send(0, MvccCommand::Enable.encode(0));
+        send(&mut both, 0, MvccCommand::Enable.encode(0));
         let puts = (0..keys).map(|key| Op::Put(Put::new(format!("k{key}"), vec![0; length])));
         let write = MvccCommand::Txn(Txn { success: puts.collect(), ..Txn::default() });
         both.repeat(12, |_| write.encode(0)).expect("specified");
         let rows = [(); 3].map(|()| {
-            both.send(0, MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 }).encode(0));
-            both.settle();
+            send(
+                &mut both,
+                0,
+                MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 }).encode(0),
+            );
+            settle(&mut both);
             both.model.head().expect("enabled").rows - 1
         });
         assert!(rows[0] % keys != 0 && rows[2] == keys, "{rows:?}");
@@ -118,7 +123,7 @@ fn the_limits_on_consumers_and_schemas_hold_at_their_edges() {
         let mut both = fresh(seed);
         both.run(2, &mut |_, _| {}).expect("conforms");
         both.flood().expect("specified");
-        words.0.extend(both.settle().0);
+        words.0.extend(settle(&mut both).0);
     }
     assert_eq!(words.missing("Consumers SchemaVersions SchemaBytes"), [""; 0]);
 }
@@ -128,11 +133,11 @@ fn a_full_session_table_evicts_the_least_recently_used_sixteenth() {
     let mut both = fresh(0);
     both.repeat(16_384, |_| Command::RegisterSession.encode(None)).expect("specified");
     let by = SessionRef { client: 1, sequence: 1 };
-    both.send(1, Command::KvDelete { key: "k".into() }.encode(Some(by)));
-    both.send(2, Command::RegisterSession.encode(None));
-    both.settle();
-    let ids: Vec<_> = both.model.sessions.keys().take(2).copied().collect();
-    assert_eq!((ids, both.model.sessions.len()), (vec![1, 1026], 16_384 - 1024 + 1));
+    send(&mut both, 1, Command::KvDelete { key: "k".into() }.encode(Some(by)));
+    send(&mut both, 2, Command::RegisterSession.encode(None));
+    settle(&mut both);
+    let ids: Vec<_> = both.model.session_ids().take(2).collect();
+    assert_eq!((ids, both.model.session_ids().len()), (vec![1, 1026], 16_384 - 1024 + 1));
 }
 
 /// The store deviates from the model here. Replicas must agree on it, so it cannot be corrected
@@ -140,16 +145,16 @@ fn a_full_session_table_evicts_the_least_recently_used_sixteenth() {
 #[test]
 fn a_reused_idempotency_key_lets_the_store_exceed_its_session_limit() {
     let mut both = fresh(0);
-    (1..=3).for_each(|key| both.send(0, once(key)));
-    both.send(RESPONSE_TTL, once(1));
-    both.send(RESPONSE_TTL + 1, once(3));
+    (1..=3).for_each(|key| send(&mut both, 0, once(key)));
+    send(&mut both, RESPONSE_TTL, once(1));
+    send(&mut both, RESPONSE_TTL + 1, once(3));
     both.repeat(16_384, |_| Command::RegisterSession.encode(None)).expect("specified");
-    both.settle();
-    both.send(RESPONSE_TTL + 1, Command::RegisterSession.encode(None));
+    settle(&mut both);
+    send(&mut both, RESPONSE_TTL + 1, Command::RegisterSession.encode(None));
     both.flush(&mut |_, _| {}).expect("equal responses");
     // The reused key has one response and two places in the queue.
     assert_eq!(both.store.counts().of(TableId::Sessions), 16_385 + 3);
-    assert_eq!(both.model.sessions.len(), 16_385 - 1024);
+    assert_eq!(both.model.session_ids().len(), 16_385 - 1024);
 }
 
 #[test]
@@ -158,8 +163,8 @@ fn a_full_table_of_responses_rejects_new_keys_for_a_minute() {
     both.repeat(131_072, once).expect("specified");
     both.flush(&mut |_, _| {}).expect("equal responses");
     for (time, key) in [(59_999_999, 1 << 20), (60_000_000, 1 << 20), (60_000_000, 1)] {
-        both.send(time, once(key));
+        send(&mut both, time, once(key));
     }
-    let words = both.settle();
+    let words = settle(&mut both);
     assert_eq!((words.0.get("Full"), words.0.get("Before")), (Some(&1), Some(&1)));
 }

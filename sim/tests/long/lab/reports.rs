@@ -61,7 +61,7 @@ fn a_failure_is_shrunk_and_its_tape_reproduces_it() {
     if std::env::var_os("HOLDFAST_SEEDS").is_some() {
         return simulation.run();
     }
-    let failure = simulation.shrink_for(Duration::from_secs(3)).try_run().expect_err("two names");
+    let failure = simulation.shrink_runs(300).try_run().expect_err("two names");
     assert!(failure.events.1 < failure.events.0, "{failure}");
     let (tape, page) = failure.files.as_ref().expect("the files are written");
     Tape::parse(&std::fs::read_to_string(tape).expect("a file")).expect("a tape");

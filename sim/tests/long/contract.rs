@@ -1,10 +1,11 @@
 //! Scripts written for the simulator of version 8d5372e keep working. Checks each command, flag,
 //! exit status and JSON key in `fixtures/8d5372e/contract.txt`.
 
+use crate::common::command::run;
 use serde_json::Value;
-use std::process::{Command, Output};
+use std::process::Output;
 
-const CONTRACT: &str = include_str!("fixtures/8d5372e/contract.txt");
+const CONTRACT: &str = include_str!("../fixtures/8d5372e/contract.txt");
 
 /// Names the type of a JSON value, including the element type of a list.
 fn kind(value: &Value) -> String {
@@ -16,13 +17,6 @@ fn kind(value: &Value) -> String {
         Value::Array(items) => format!("list of {}", items.first().map_or("null".to_owned(), kind)),
         Value::Object(_) => "object".to_owned(),
     }
-}
-
-pub(crate) fn run(request: &str) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_holdfast-sim"))
-        .args(request.split(' '))
-        .output()
-        .expect("it runs")
 }
 
 /// Describes how the output differs from an expected line, if it does.

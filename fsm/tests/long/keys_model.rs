@@ -2,8 +2,8 @@
 //! and snapshots.
 #![forbid(unsafe_code)]
 
+use crate::common::timed::put_with_ttl;
 use crate::common::*;
-use crate::transactions::put_with_ttl;
 use bytes::Bytes;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;

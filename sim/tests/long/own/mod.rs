@@ -2,12 +2,12 @@
 #![expect(clippy::disallowed_methods, reason = "the commands read and write files")]
 #![expect(dead_code, reason = "the example's `main` would read the arguments of the test")]
 
-use crate::contract::run;
+use crate::common::command::run;
 use std::fs;
 
 include!("example.rs");
 
-const PAGE: &str = include_str!("../../../book/src/write-scenario.md");
+const PAGE: &str = include_str!("../../../../book/src/write-scenario.md");
 
 #[test]
 fn example_of_the_book_is_run_shrunk_and_replayed() {
