@@ -12,9 +12,12 @@ use std::path::Path;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Its neighbours take longer.
+const SHORT_SEED: u64 = 3;
+
 #[test]
 fn one_seed_keeps_every_property() {
-    let run = run(&Source::Seed(1));
+    let run = run(&Source::Seed(SHORT_SEED));
     assert_eq!(run.violation, None);
     assert!(!run.calls.is_empty());
 }
