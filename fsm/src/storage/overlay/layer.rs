@@ -7,6 +7,12 @@ use crate::storage::{QUEUE, is_queued};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+/// Takes one allocation for all but the largest rows. Collecting zeros would too, but is slow without optimisation.
+fn zeroed(length: usize) -> Arc<[u8]> {
+    static ZEROS: [u8; 128 << 10] = [0; 128 << 10];
+    ZEROS.get(..length).map_or_else(|| vec![0; length].into(), Arc::from)
+}
+
 /// A leaf is split when it reaches this many rows.
 const LEAF_ROWS: usize = 64;
 /// A section is split when it reaches this many leaves.
@@ -34,7 +40,7 @@ impl Row {
     /// A record that adds `hash` to the digest.
     pub(crate) fn record(key: &[u8], value: &[u8], hash: u128) -> Self {
         let key_end = HASH_BYTES + key.len();
-        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, key_end + value.len()).collect();
+        let mut bytes = zeroed(key_end + value.len());
         let parts = Arc::make_mut(&mut bytes);
         parts[..HASH_BYTES].copy_from_slice(&hash.to_le_bytes());
         parts[HASH_BYTES..key_end].copy_from_slice(key);
