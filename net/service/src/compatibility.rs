@@ -16,7 +16,7 @@ const QUOTED_MAX: usize = 60;
 
 /// The keyword that prevents a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Obstacle {
+pub struct Obstacle {
     /// True if the keyword is in the narrow schema, which happens only if that schema cannot be analysed.
     pub in_narrow: bool,
     pub keyword: String,
@@ -59,11 +59,7 @@ enum Reason<'a> {
 }
 
 /// Proves that `wide` accepts every document that `narrow` accepts. `steps` counts the work of a request, which is limited.
-pub(crate) fn require_subset(
-    narrow: &[u8],
-    wide: &[u8],
-    steps: &mut usize,
-) -> Result<(), Obstacle> {
+pub fn require_subset(narrow: &[u8], wide: &[u8], steps: &mut usize) -> Result<(), Obstacle> {
     let parse = |text, in_narrow| {
         document::parse(text).map_err(|e| Obstacle {
             in_narrow,

@@ -48,6 +48,7 @@ pub mod users;
 pub mod watch;
 mod write;
 
+pub use compatibility::{Obstacle, require_subset};
 pub use contact::RENEWAL_CONTACT_TIMEOUT;
 pub use context::{Context, Credentials};
 pub use freshness::{BARRIER_TIMEOUT, Need};

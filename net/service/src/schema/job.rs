@@ -30,15 +30,18 @@ pub(crate) async fn check(
     schema: Bytes,
     document: Option<Bytes>,
 ) -> Outcome {
+    run(places, Job { schema, document }, IN_PROCESS_WITHIN).await
+}
+
+async fn run(places: &Arc<Semaphore>, job: Job, in_process_within: Duration) -> Outcome {
     let place = timeout(PLACE_WITHIN, Arc::clone(places).acquire_owned()).await;
     let place = place.ok().and_then(Result::ok).ok_or(Unchecked::Busy)?;
-    let job = Job { schema, document };
     if worker::is_available() {
         return worker::run(job).await;
     }
     let (send, outcome) = tokio::sync::oneshot::channel();
     let spawned = spawn_thread(move || {
-        let outcome = in_process(&job);
+        let outcome = in_process(&job, in_process_within);
         drop(place);
         // The caller may be gone.
         drop(send.send(outcome));
@@ -53,10 +56,10 @@ pub(super) fn spawn_thread(run: impl FnOnce() + Send + 'static) -> std::io::Resu
 }
 
 /// Runs a job in a program that embeds a node and does not call [`schema_worker`](super::schema_worker).
-fn in_process(job: &Job) -> Outcome {
+fn in_process(job: &Job, within: Duration) -> Outcome {
     let reached = |stage| {
         if stage == Stage::Validating {
-            limit_time(IN_PROCESS_WITHIN);
+            limit_time(within);
         }
     };
     let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, false, reached));
@@ -70,13 +73,17 @@ fn in_process(job: &Job) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use super::{Outcome, Semaphore, Unchecked};
+    use super::{Duration, Job, Outcome, Semaphore, Unchecked};
     use crate::schema::evaluate::PATTERNS_MAX;
     use serde_json::{Value, json};
 
+    /// No check reaches this limit, even on a busy machine.
+    const PATIENCE: Duration = Duration::from_secs(600);
+
     async fn check(schema: Value, document: Option<Value>) -> Outcome {
         let document = document.map(|it| it.to_string().into());
-        super::check(&Semaphore::new(1).into(), schema.to_string().into(), document).await
+        let job = Job { schema: schema.to_string().into(), document };
+        super::run(&Semaphore::new(1).into(), job, PATIENCE).await
     }
 
     #[tokio::test]
@@ -120,7 +127,10 @@ mod tests {
         let mut schemas: Vec<Value> = (2..3002).map(each).collect();
         schemas.push(json!({ "required": ["a"] }));
         let schema = json!({ "items": { "anyOf": schemas } });
-        assert_eq!(check(schema, Some(Value::from(items))).await, Err(Unchecked::TooLong));
+        let document = Some(Value::from(items).to_string().into());
+        let found =
+            super::check(&Semaphore::new(1).into(), schema.to_string().into(), document).await;
+        assert_eq!(found, Err(Unchecked::TooLong));
     }
 
     #[tokio::test]
