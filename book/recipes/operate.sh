@@ -218,23 +218,23 @@ done <<'END'
 Manage membership|
 Reassign the partitions of a lost disk|
 Backup and disaster recovery|
-Schedule backups|needs systemd and users; see net/scripts/package.sh and net/tests/restore.rs
+Schedule backups|needs systemd and users; see net/scripts/package.sh and net/tests/system/restore.rs
 Back up with etcdctl|
 What clients see after a restore|
-Trace requests|needs a collector; see net/tests/traces.rs
+Trace requests|needs a collector; see net/tests/system/traces.rs
 Troubleshooting|
 Cluster problems|
 Frequent leader changes|needs a slow network or disk
 A member is lagging|the member catches up automatically
 A Raft group is unhealthy|needs a broken group; see net/tests/health.rs
-Replicas have diverged|needs a modified store; see net/tests/states.rs
+Replicas have diverged|needs a modified store; see net/tests/system/states.rs
 `log diff` reports a safety violation|a correct node cannot reach this state
 Storage problems|
 The quota is reached|needs a small disk; see sim/node/src/storage/space.rs
 Disk full|needs dedicated disks; see net/scripts/disk_full.sh
 An fsync failed|needs a failing disk; see log/tests/failed_sync.rs
 The data directory disappeared|
-Corrupt log entries|needs a corrupt log; see net/tests/damage.rs
-A member is fenced|needs a corrupt log; see net/tests/damage.rs
+Corrupt log entries|needs a corrupt log; see net/tests/system/damage.rs
+A member is fenced|needs a corrupt log; see net/tests/system/damage.rs
 Partition directories are not deleted|
 END

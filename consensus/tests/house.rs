@@ -40,7 +40,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     ("fsm", &["consensus", "log", "command", "partitions"]),
     ("fsm/controller", &["consensus", "log", "fsm", "partitions"]),
     ("fsm/durable", &["consensus", "disk", "log"]),
-    ("net/socket", &[]),
+    ("net/socket", &["env"]),
     // The client of etcd's API for tests and benchmarks. It must share no declarations with the server.
     ("net/grpc", &[]),
     ("net/env", &["consensus", "disk"]),
@@ -52,12 +52,15 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
         &["consensus", "durable", "env", "host", "sim", "fsm", "node", "server", "service"],
     ),
     ("net/explain", &["log", "fsm"]),
-    ("net/client", &["consensus", "command", "socket"]),
+    ("net/client", &["consensus", "command", "env", "socket"]),
     // Starts nodes as processes, so it must not use their internals.
     ("net/chaos", &["consensus", "client", "grpc", "sim"]),
     // An example of a program that embeds a node. It names only the crate `holdfast`.
     ("net/broker", &[]),
-    ("net/node", &["consensus", "log", "fsm", "partitions", "controller", "client", "env", "host"]),
+    (
+        "net/node",
+        &["consensus", "log", "fsm", "partitions", "controller", "client", "env", "host", "socket"],
+    ),
     (
         "net/service",
         &[
@@ -72,7 +75,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "node",
         ],
     ),
-    ("net/server", &["consensus", "fsm", "client", "host", "node", "service"]),
+    ("net/server", &["consensus", "fsm", "client", "env", "host", "node", "service", "socket"]),
     (
         "net",
         &[
@@ -88,6 +91,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "node",
             "service",
             "server",
+            "socket",
             "grpc",
         ],
     ),
@@ -104,6 +108,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "host",
             "node",
             "service",
+            "server",
             "sim",
             "durable",
         ],

@@ -4,6 +4,7 @@
 //! A node counts as started once it is ready, or once it only waits for other members. Otherwise
 //! `systemctl start` on the first of three machines would wait for the second.
 
+use holdfast_env::{self as env, clock, process};
 use holdfast_node::node::{Node, Phase, Published};
 use holdfast_node::stderr::say;
 #[cfg(target_os = "linux")]
@@ -36,7 +37,7 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// Reads the manager's environment variables.
     pub(crate) fn of_this_process() -> Self {
-        let var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let var = |name: &str| process::var(name).filter(|value| !value.is_empty());
         let to = var("NOTIFY_SOCKET").and_then(|name| match open(&name) {
             Ok(to) => Some(Arc::new(to)),
             Err(e) => {
@@ -67,7 +68,7 @@ impl Supervisor {
     pub(crate) async fn starting(&self) {
         while self.to.is_some() {
             self.tell(EXTEND);
-            tokio::time::sleep(EXTEND_EVERY).await;
+            env::sleep(EXTEND_EVERY).await;
         }
     }
 
@@ -76,8 +77,8 @@ impl Supervisor {
         if self.to.is_none() {
             return;
         }
-        let mut pulse = Pulse { last: node.published(), at: Instant::now() };
-        let (begun, mut extended, mut said) = (Instant::now(), Instant::now(), String::new());
+        let mut pulse = Pulse { last: node.published(), at: clock::instant() };
+        let (begun, mut extended, mut said) = (clock::instant(), clock::instant(), String::new());
         let mut started = false;
         // Half of what is allowed, as the protocol recommends.
         let beat = self.watchdog.map_or(IDLE, |every| (every / 2).clamp(POLL_EVERY, IDLE));
@@ -88,18 +89,18 @@ impl Supervisor {
                 self.status(&text);
                 said = text;
             }
-            if !started && has_started(&now, begun.elapsed()) {
+            if !started && has_started(&now, clock::since(begun)) {
                 started = true;
                 self.tell("READY=1");
             }
-            if !started && extended.elapsed() >= EXTEND_EVERY {
-                extended = Instant::now();
+            if !started && clock::since(extended) >= EXTEND_EVERY {
+                extended = clock::instant();
                 self.tell(EXTEND);
             }
             if pulse.beats(now) && self.watchdog.is_some() {
                 self.tell("WATCHDOG=1");
             }
-            tokio::time::sleep(if started { beat } else { POLL_EVERY }).await;
+            env::sleep(if started { beat } else { POLL_EVERY }).await;
         }
     }
 }
@@ -143,10 +144,10 @@ impl Pulse {
     /// whose silence would mean anything.
     fn beats(&mut self, now: Arc<Published>) -> bool {
         if !Arc::ptr_eq(&self.last, &now) || now.phase != Phase::Running {
-            self.at = Instant::now();
+            self.at = clock::instant();
             self.last = now;
         }
-        self.at.elapsed() < STUCK_AFTER
+        clock::since(self.at) < STUCK_AFTER
     }
 }
 

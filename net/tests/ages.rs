@@ -1,7 +1,10 @@
 //! A node never understates the staleness of a local read.
 
-use crate::common::{Dev, eventually, get_json, get_raw, http, json, kill, until_ok};
+use crate::common::{
+    Dev, Testbed, block_on, eventually, get_json, get_raw, http, json, kill, sleep, until_ok,
+};
 use holdfast_client::{Client, Error, Found, Level, Options, Query};
+use holdfast_env::clock;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -14,9 +17,9 @@ fn age(port: u16, path: &str) -> Option<Duration> {
 
 /// Waits until reads show that the node has confirmed its freshness since this call.
 fn is_renewed(age: impl Fn() -> Option<Duration>) {
-    let begun = Instant::now();
+    let begun = clock::instant();
     eventually("the age is renewed", || {
-        let since = begun.elapsed();
+        let since = clock::since(begun);
         age().filter(|age| *age < since)
     });
 }
@@ -29,9 +32,9 @@ fn dam(dev: &Dev, follower: u16) -> Instant {
     let others = [(follower + 1) % 3, (follower + 2) % 3];
     kill(pid(follower), Signal::STOP);
     until_ok("the others write", dev.http + others[0], "PUT", "/v1/kv/colour", b"red");
-    std::thread::sleep(Duration::from_millis(100));
-    let dammed = Instant::now();
-    std::thread::sleep(Duration::from_millis(400));
+    sleep(Duration::from_millis(100));
+    let dammed = clock::instant();
+    sleep(Duration::from_millis(400));
     others.into_iter().for_each(|node| kill(pid(node), Signal::KILL));
     kill(pid(follower), Signal::CONT);
     dammed
@@ -39,6 +42,7 @@ fn dam(dev: &Dev, follower: u16) -> Instant {
 
 #[test]
 fn delayed_appends_do_not_reduce_reported_staleness() {
+    let _testbed = Testbed::start();
     const KEY: &str = "/v1/kv/colour";
     let (_dir, dev) = Dev::temporary(3, &[]);
     let follower = (dev.leader().2 + 1) % 3;
@@ -65,36 +69,35 @@ fn delayed_appends_do_not_reduce_reported_staleness() {
 
     let dammed = dam(&dev, follower);
     for _ in 0..5 {
-        let least = dammed.elapsed();
+        let least = clock::since(dammed);
         let told = age(port, KEY).expect("an age");
         assert!(told >= least, "{told:?} after {least:?} without an answer");
-        std::thread::sleep(Duration::from_millis(50));
+        sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
 fn the_client_reports_and_bounds_staleness() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     let follower = (dev.leader().2 + 1) % 3;
-    let runtime = tokio::runtime::Runtime::new().expect("threads");
-    let _inside = runtime.enter();
     let client = |seconds| {
         let options = Options { timeout: Duration::from_secs(seconds), ..Options::default() };
         Client::with([dev.url(follower)], options).expect("an endpoint")
     };
     let (patient, hasty) = (client(20), client(1));
-    let read = |by: &Client, level| runtime.block_on(by.read(level, Query::Key("colour".into())));
+    let read = |by: &Client, level| block_on(by.read(level, Query::Key("colour".into())));
     let age = |level| read(&patient, level).expect("read").age;
 
     is_renewed(|| age(Level::Local));
-    let index = runtime.block_on(patient.put("colour", "blue")).expect("stored");
+    let index = block_on(patient.put("colour", "blue")).expect("stored");
     let newest = read(&patient, Level::MaxAgeMs(0)).expect("read");
     assert!(matches!(&newest.found, Found::Key(Some(held)) if held.bytes == "blue"), "{newest:?}");
     assert!(newest.applied >= index && newest.age == Some(Duration::ZERO), "{newest:?}");
 
     let dammed = dam(&dev, follower);
     for level in [Level::Local, Level::MaxAgeMs(3_600_000)] {
-        let least = dammed.elapsed();
+        let least = clock::since(dammed);
         let told = age(level).expect("an age");
         assert!(told >= least, "{level:?}: {told:?} after {least:?} without an answer");
     }

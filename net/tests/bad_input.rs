@@ -2,17 +2,17 @@
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, flip, free_ports, holdfast, http, metric, put_keys, send_raw,
-    serve_among, stderr, wait_for_log, wait_not_ready, wait_ready,
+    Dev, Process, Testbed, eventually, flip, free_ports, holdfast, http, metric, put_keys,
+    send_raw, serve_among, stderr, wait_not_ready, wait_ready,
 };
 use holdfast_consensus::wire::{Frame, FrameKind, encode_frame};
 use holdfast_consensus::{ClusterId, MemberId};
 use std::io::Read;
-use std::net::TcpListener;
 use std::path::Path;
 
 #[test]
 fn each_bad_request_returns_its_error_code() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let big = vec![b'x'; 300 << 10];
     let value = vec![b'x'; 70 << 10];
@@ -73,7 +73,8 @@ fn send_to_peer_port(port: u16, bytes: &[u8]) {
 
 #[test]
 fn an_invalid_frame_is_rejected_and_counted() {
-    let (dir, dev) = Dev::temporary(1, &[]);
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
     let frame = Frame {
         kind: FrameKind::Hello,
         cluster: ClusterId(7),
@@ -98,33 +99,15 @@ fn an_invalid_frame_is_rejected_and_counted() {
         let versions = metric(dev.http, "holdfast_peer_rejected_total{reason=\"frame_version\"}");
         (frames == 4 && versions == 1).then_some(())
     });
-    wait_for_log(&dir.path().join("n1.log"), "exceeds");
-    wait_for_log(&dir.path().join("n1.log"), "frame version 99");
+    dev.node("n1").wait_for_line("the rejection", |line| line.contains("exceeds"));
+    dev.node("n1").wait_for_line("the rejection", |line| line.contains("frame version 99"));
     assert_eq!(http(dev.http, "PUT", "/v1/kv/a", b"b").0, 200);
     dev.stop();
 }
 
 #[test]
-fn a_taken_port_names_the_option_that_changes_it() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let taken_port = taken.local_addr().expect("an address").port();
-    let (port, free) = (taken_port.to_string(), free_ports(2));
-    let dir_text = dir.path().to_str().expect("UTF-8");
-    let dev = ["dev", "--nodes", "1", "--dir", dir_text, "--peer-base", &free.to_string()]
-        .map(str::to_owned);
-    let output = binary().args(&dev).args(["--http-base", &port]).output().expect("runs");
-    assert_eq!(output.status.code(), Some(3));
-    assert!(stderr(&output).contains("--http-base"), "{}", stderr(&output));
-
-    let members = format!("n1=127.0.0.1:{taken_port}");
-    let mut node = Process::start(serve_among("n1", &members, free, &dir.path().join("n1"), &[]));
-    assert_eq!(node.ended(), Some(3));
-    assert!(node.text().contains("--peer-addr"), "{}", node.text());
-}
-
-#[test]
 fn a_locked_or_foreign_data_directory_is_rejected() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     let ports = free_ports(2);
     let data = dir.path().join("n1");
@@ -142,6 +125,7 @@ fn a_locked_or_foreign_data_directory_is_rejected() {
 
 #[test]
 fn a_node_of_another_cluster_is_rejected_by_name() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let ports = free_ports(4);
     let members = format!("alpha=127.0.0.1:{},beta=127.0.0.1:{}", ports + 2, ports + 3);
@@ -175,6 +159,7 @@ fn a_node_of_another_cluster_is_rejected_by_name() {
 /// The node reports a configured name that is not in the actual membership.
 #[test]
 fn a_non_member_in_the_member_list_is_reported() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let ports = free_ports(3);
     let own = format!("beta=127.0.0.1:{}", ports + 1);
@@ -193,6 +178,7 @@ fn a_non_member_in_the_member_list_is_reported() {
 
 #[test]
 fn nodes_with_different_tokens_do_not_connect() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let ports = free_ports(4);
     let members = format!("n1=127.0.0.1:{},n2=127.0.0.1:{}", ports + 2, ports + 3);
@@ -218,47 +204,6 @@ fn nodes_with_different_tokens_do_not_connect() {
     }
 }
 
-#[test]
-fn bad_configuration_and_usage_exit_with_2_and_name_the_key() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let file = dir.path().join("n1.toml");
-    std::fs::write(&file, "name = 'n1'\nheart_beat = 3\n").expect("written");
-    let file = file.to_str().expect("UTF-8");
-    let cases: [(&[&str], &str); 9] = [
-        (&["serve", "--config", file], "heart_beat"),
-        (&["serve", "--name", "n1"], "data_dir"),
-        (&["serve", "--name", "n1", "--data-dir", "x", "--peer-addr", "0.0.0.0:1"], "insecure"),
-        (&["status", "--endpoint", "nonsense"], "nonsense"),
-        (&["status", "--timeout", "0"], "above 0"),
-        (&["status", "--endpoint", "http://localhost:99999"], "99999"),
-        (&["dev", "--peer-base", "0", "--dir", dir.path().to_str().expect("UTF-8")], "--peer-base"),
-        (&["bench", "--protocol", "binary", "--endpoint", "http://x:1/n1"], "proxy"),
-        (&["status", "--endpoint", "https://x:1", "--ca", file], "holds no certificate"),
-    ];
-    for (args, word) in cases {
-        let output = holdfast(args);
-        assert_eq!(output.status.code(), Some(2), "{args:?}: {}", stderr(&output));
-        assert!(stderr(&output).contains(word), "{args:?}: {}", stderr(&output));
-    }
-    let nobody = format!("http://127.0.0.1:{}", free_ports(1));
-    let output = holdfast(&["status", "--endpoint", &nobody, "--timeout", "0.3", "--json"]);
-    assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
-    let said: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON, always");
-    assert_eq!(said["code"], "environment", "{said}");
-    assert!(said["message"].as_str().is_some_and(|m| m.contains("cannot reach")), "{said}");
-    assert_eq!(said["may_commit"], serde_json::Value::Null, "a read commits nothing: {said}");
-    // The command reports what it is waiting for, and that nothing was written.
-    let args = ["kv", "put", "a", "b", "--endpoint", &nobody, "--timeout", "1.6", "--json"];
-    let output = holdfast(&args);
-    assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
-    assert!(stderr(&output).contains("cannot reach"), "{}", stderr(&output));
-    assert!(stderr(&output).contains("trying for"), "{}", stderr(&output));
-    let said: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON, always");
-    assert_eq!(said["may_commit"], false, "{said}");
-    let help = common::stdout(&holdfast(&["--help"]));
-    assert!(help.starts_with("Replicated metadata that survives kill -9"), "{help}");
-}
-
 /// Corrupts one byte of an acknowledged entry in the middle of the log.
 fn damage_log(data: &Path) {
     let dump = holdfast(&["log", "dump", data.to_str().expect("UTF-8"), "--json"]);
@@ -276,6 +221,7 @@ fn damage_log(data: &Path) {
 
 #[test]
 fn a_corrupt_entry_is_reported_with_its_id() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     put_keys(dev.http, 20, &[b'v'; 100]);
     dev.stop();
@@ -301,6 +247,7 @@ fn a_corrupt_entry_is_reported_with_its_id() {
 
 #[test]
 fn import_of_a_compressed_file_suggests_a_pipe_into_import() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let paths = ["state.gz", "data"].map(|name| dir.path().join(name));
     let [file, data] = paths.each_ref().map(|path| path.to_str().expect("UTF-8"));

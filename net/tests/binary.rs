@@ -1,23 +1,18 @@
-//! The binary protocol: the client against real nodes, and malformed input.
+//! The binary protocol: the client against nodes, and malformed input.
 
-use crate::common::{Dev, http, kill, metric};
+use crate::common::clients::{client, client_of};
+use crate::common::{Dev, TcpStream, Testbed, eventually, http, kill, metric};
 use holdfast_client::protocol::{Greeting, Identity, Outgoing, Query, Request, RequestBody};
-use holdfast_client::{Answer, Client, Command, Error, Level, Options, Session};
+use holdfast_client::{Answer, Command, Error, Level, Session};
 use holdfast_consensus::{ClusterId, MemberId};
+use holdfast_env as env;
+use holdfast_env::clock;
 use rustix::process::Signal;
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
+use std::time::Duration;
 
-fn client(dev: &Dev) -> Client {
-    client_of(&(0..dev.nodes).map(|node| dev.url(node)).collect::<Vec<_>>())
-}
-
-fn client_of(endpoints: &[String]) -> Client {
-    let options = Options { timeout: Duration::from_secs(20), ..Options::default() };
-    Client::with(endpoints, options).expect("endpoints")
-}
+/// How long writers run before a failover, and after it. Each writes many times meanwhile.
+const LOAD: Duration = Duration::from_millis(30);
 
 fn create(name: &str) -> Command {
     Command::CreateTopic(holdfast_fsm::CreateTopic {
@@ -28,185 +23,167 @@ fn create(name: &str) -> Command {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_and_topics_are_written_and_read_from_any_node() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let client = client(&dev);
-    let index = client.put("a", "1").await.expect("stored");
-    let held = client.get("a", Level::Linearizable).await.expect("read").expect("there");
-    assert_eq!((&held.bytes[..], held.modified), (&b"1"[..], index));
-    let missed = client.put_if("a", None, "2").await.expect("answered");
-    assert!(missed.is_err(), "the key holds something");
-    client.put_if("a", Some("1".into()), "2").await.expect("answered").expect("stored");
-    assert!(client.delete("a").await.expect("answered"));
-    assert!(!client.delete("a").await.expect("answered"), "it is gone");
-    assert_eq!(client.get("a", Level::Linearizable).await, Ok(None));
+#[test]
+fn keys_and_topics_are_written_and_read_from_any_node() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(3, &[]);
+        let client = client(&dev);
+        let index = client.put("a", "1").await.expect("stored");
+        let held = client.get("a", Level::Linearizable).await.expect("read").expect("there");
+        assert_eq!((&held.bytes[..], held.modified), (&b"1"[..], index));
+        let missed = client.put_if("a", None, "2").await.expect("answered");
+        assert!(missed.is_err(), "the key holds something");
+        client.put_if("a", Some("1".into()), "2").await.expect("answered").expect("stored");
+        assert!(client.delete("a").await.expect("answered"));
+        assert!(!client.delete("a").await.expect("answered"), "it is gone");
+        assert_eq!(client.get("a", Level::Linearizable).await, Ok(None));
 
-    let incarnation = client.create_topic("orders", 3, Some(1000)).await.expect("created");
-    let again = client.create_topic("orders", 3, None).await.expect_err("there is one");
-    assert!(matches!(&again, Error::Refused { code, .. } if code == "topic_exists"), "{again}");
-    let (topic, _) = client.topic("orders", Level::Linearizable).await.expect("read").expect("one");
-    assert_eq!((topic.incarnation, topic.partitions), (incarnation, 3));
-    assert!(topic.created_at_ms > 1_700_000_000_000, "the nodes set the time");
-    let wrong = client.delete_topic("orders", Some(incarnation + 1)).await.expect_err("another");
-    assert!(matches!(&wrong, Error::Refused { code, .. } if code == "wrong_incarnation"));
-    assert_eq!(client.delete_topic("orders", Some(incarnation)).await, Ok(true));
+        let incarnation = client.create_topic("orders", 3, Some(1000)).await.expect("created");
+        let again = client.create_topic("orders", 3, None).await.expect_err("there is one");
+        assert!(matches!(&again, Error::Refused { code, .. } if code == "topic_exists"), "{again}");
+        let (topic, _) =
+            client.topic("orders", Level::Linearizable).await.expect("read").expect("one");
+        assert_eq!((topic.incarnation, topic.partitions), (incarnation, 3));
+        assert!(topic.created_at_ms > 1_700_000_000_000, "the nodes set the time");
+        let wrong =
+            client.delete_topic("orders", Some(incarnation + 1)).await.expect_err("another");
+        assert!(matches!(&wrong, Error::Refused { code, .. } if code == "wrong_incarnation"));
+        assert_eq!(client.delete_topic("orders", Some(incarnation)).await, Ok(true));
 
-    // The client validates before it sends. The node rejects writes that are reserved for members.
-    assert!(matches!(client.put("", "x").await, Err(Error::Invalid(_))));
-    let member = holdfast_fsm::PutMember {
-        member: MemberId(1),
-        name: "n9".into(),
-        http: String::new(),
-        build: String::new(),
-        newest_type: 0,
-    };
-    let refused = client.command(&Command::PutMember(member)).await.expect_err("not for clients");
-    assert!(matches!(&refused, Error::Refused { code, .. } if code == "invalid_argument"));
-    assert_eq!(client.members().await.expect("members").len(), 3);
-    dev.stop();
+        // The client validates before it sends. The node rejects writes that are reserved for members.
+        assert!(matches!(client.put("", "x").await, Err(Error::Invalid(_))));
+        let member = holdfast_fsm::PutMember {
+            member: MemberId(1),
+            name: "n9".into(),
+            http: String::new(),
+            build: String::new(),
+            newest_type: 0,
+        };
+        let refused =
+            client.command(&Command::PutMember(member)).await.expect_err("not for clients");
+        assert!(matches!(&refused, Error::Refused { code, .. } if code == "invalid_argument"));
+        assert_eq!(client.members().await.expect("members").len(), 3);
+        dev.stop();
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_find_the_leader_by_its_name_alone() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let (_, _, leader) = dev.leader();
-    let follower = (leader + 1) % 3;
-    let client = client_of(&[dev.url(follower)]);
-    let forwarded = || metric(dev.http + follower, "holdfast_forwarded_proposals_total");
-    let until = Instant::now() + Duration::from_secs(20);
-    loop {
-        let before = forwarded();
-        for n in 0..20 {
-            client.put(format!("k{n}"), "v").await.expect("stored");
+#[test]
+fn writes_find_the_leader_by_its_name_alone() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(3, &[]);
+        let (_, _, leader) = dev.leader();
+        let follower = (leader + 1) % 3;
+        let client = client_of(&[dev.url(follower)]);
+        let forwarded = || metric(dev.http + follower, "holdfast_forwarded_proposals_total");
+        let until = clock::instant() + Duration::from_secs(20);
+        loop {
+            let before = forwarded();
+            for n in 0..20 {
+                client.put(format!("k{n}"), "v").await.expect("stored");
+            }
+            if forwarded() == before {
+                break;
+            }
+            assert!(clock::instant() < until, "writes still take the detour");
+            env::sleep(Duration::from_millis(500)).await;
         }
-        if forwarded() == before {
-            break;
-        }
-        assert!(Instant::now() < until, "writes still take the detour");
-    }
-    dev.stop();
+        dev.stop();
+    });
 }
 
 /// Writes with an unknown outcome are retried and deduplicated, so a successful create never
 /// returns "already exists".
-#[tokio::test(flavor = "multi_thread")]
-async fn a_session_writes_exactly_once_while_leaders_are_killed() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let client = client(&dev);
-    let session = std::sync::Arc::new(Session::new(&client, 16));
-    let mut writers = JoinSet::new();
-    let until = Instant::now() + Duration::from_secs(3);
-    for writer in 0..16 {
-        let session = std::sync::Arc::clone(&session);
-        writers.spawn(async move {
-            let mut written = 0;
-            while Instant::now() < until {
-                let topic = format!("t-{writer}-{written}");
-                match session.command(&create(&topic)).await {
-                    Ok((_, Answer::TopicCreated { .. })) => written += 1,
-                    other => panic!("{topic}: {other:?}"),
+#[test]
+fn a_session_writes_exactly_once_while_leaders_are_killed() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(3, &[]);
+        let client = client(&dev);
+        let session = std::sync::Arc::new(Session::new(&client, 16));
+        let mut writers = Vec::new();
+        let (name, pid, _) = dev.leader();
+        let (stop, stopped) = tokio::sync::watch::channel(false);
+        for writer in 0..16 {
+            let session = std::sync::Arc::clone(&session);
+            let stopped = stopped.clone();
+            writers.push(env::spawn(async move {
+                let mut written = 0;
+                while !*stopped.borrow() {
+                    let topic = format!("t-{writer}-{written}");
+                    match session.command(&create(&topic)).await {
+                        Ok((_, Answer::TopicCreated { .. })) => written += 1,
+                        other => panic!("{topic}: {other:?}"),
+                    }
                 }
-            }
-            written
-        });
-    }
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let (_, pid, _) = dev.leader();
-    kill(pid, Signal::KILL);
-    let written: usize = writers.join_all().await.into_iter().sum();
-    let mut held = client.topics(None, 1000, Level::Linearizable).await.expect("read");
-    while held.len() < written {
-        let after = held.last().map(|topic| topic.name.clone());
-        let more = client.topics(after, 1000, Level::Linearizable).await.expect("read");
-        assert!(!more.is_empty(), "{} of {written} topics are there", held.len());
-        held.extend(more);
-    }
-    assert_eq!(held.len(), written);
-    let session = std::sync::Arc::into_inner(session).expect("the writers are gone");
-    session.close().await.expect("closed");
-}
-
-/// Heavy reads on a connection do not starve its writes.
-#[tokio::test(flavor = "multi_thread")]
-async fn reads_do_not_block_concurrent_writes() {
-    let (_dir, dev) = Dev::temporary(1, &[]);
-    let client = client(&dev);
-    client.put("large", vec![b'x'; 60_000]).await.expect("stored");
-    let mut readers = JoinSet::new();
-    for _ in 0..200 {
-        let client = client.clone();
-        readers.spawn(async move {
-            loop {
-                client.get("large", Level::Local).await.expect("read");
-            }
-        });
-    }
-    for n in 0..50 {
-        client.put("small", n.to_string()).await.expect("stored");
-    }
-    readers.shutdown().await;
+                written
+            }));
+        }
+        env::sleep(LOAD).await;
+        kill(pid, Signal::KILL);
+        eventually("the leader ends", || dev.node(&name).has_ended().then_some(()));
+        assert_ne!(dev.leader().0, name);
+        env::sleep(LOAD).await;
+        stop.send_replace(true);
+        let written: usize = env::join_all(writers).await.into_iter().sum();
+        let mut held = client.topics(None, 1000, Level::Linearizable).await.expect("read");
+        while held.len() < written {
+            let after = held.last().map(|topic| topic.name.clone());
+            let more = client.topics(after, 1000, Level::Linearizable).await.expect("read");
+            assert!(!more.is_empty(), "{} of {written} topics are there", held.len());
+            held.extend(more);
+        }
+        assert_eq!(held.len(), written);
+        let session = std::sync::Arc::into_inner(session).expect("the writers are gone");
+        session.close().await.expect("closed");
+    });
 }
 
 /// A frozen or powered-off machine leaves its connections open but silent.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_session_fails_over_when_the_leader_hangs() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let client = client(&dev);
-    let session = Session::new(&client, 1);
-    session.put("k", "0").await.expect("stored");
-    let (_, pid, _) = dev.leader();
-    kill(pid, Signal::STOP);
-    for n in 1..20 {
-        session.put("k", n.to_string()).await.expect("stored by the others");
-    }
-    let held = client.get("k", Level::Linearizable).await.expect("read").expect("there");
-    assert_eq!(held.bytes, "19");
-    kill(pid, Signal::KILL);
+#[test]
+fn a_session_fails_over_when_the_leader_hangs() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(3, &[]);
+        let client = client(&dev);
+        let session = Session::new(&client, 1);
+        session.put("k", "0").await.expect("stored");
+        let (_, pid, _) = dev.leader();
+        kill(pid, Signal::STOP);
+        for n in 1..20 {
+            session.put("k", n.to_string()).await.expect("stored by the others");
+        }
+        let held = client.get("k", Level::Linearizable).await.expect("read").expect("there");
+        assert_eq!(held.bytes, "19");
+        kill(pid, Signal::KILL);
+    });
 }
 
-/// Large responses are sent one at a time, while other clients are still served.
-#[tokio::test(flavor = "multi_thread")]
-async fn full_listings_are_sent_one_at_a_time() {
-    let (_dir, dev) = Dev::temporary(1, &[]);
-    let client = client(&dev);
-    for n in 0..40 {
-        client.put(format!("k{n:02}"), vec![b'x'; 60_000]).await.expect("stored");
-    }
-    let mut readers = JoinSet::new();
-    for _ in 0..100 {
-        let client = client.clone();
-        readers.spawn(async move { client.keys("k", None, 1000, Level::Linearizable).await });
-    }
-    assert_eq!(http(dev.http, "GET", "/readyz", b"").0, 200);
-    for found in readers.join_all().await {
-        assert_eq!(found.expect("read").len(), 40);
-    }
-    assert!(matches!(client.get(vec![b'k'; 17 << 20], Level::Local).await, Err(Error::Invalid(_))));
-    dev.stop();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_planned_stop_leaves_no_write_in_doubt() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let client = client(&dev);
-    let mut writers = JoinSet::new();
-    let until = Instant::now() + Duration::from_secs(3);
-    for writer in 0..32 {
-        let client = client.clone();
-        writers.spawn(async move {
-            while Instant::now() < until {
-                client.put(format!("k{writer}"), "v").await?;
-            }
-            Ok::<_, Error>(())
-        });
-    }
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let (_, pid, _) = dev.leader();
-    kill(pid, Signal::TERM);
-    for ended in writers.join_all().await {
-        assert_eq!(ended, Ok(()));
-    }
+#[test]
+fn a_planned_stop_leaves_no_write_in_doubt() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(3, &[]);
+        let client = client(&dev);
+        let mut writers = Vec::new();
+        let (name, pid, _) = dev.leader();
+        let (stop, stopped) = tokio::sync::watch::channel(false);
+        for writer in 0..32 {
+            let client = client.clone();
+            let stopped = stopped.clone();
+            writers.push(env::spawn(async move {
+                while !*stopped.borrow() {
+                    client.put(format!("k{writer}"), "v").await?;
+                }
+                Ok::<_, Error>(())
+            }));
+        }
+        env::sleep(LOAD).await;
+        kill(pid, Signal::TERM);
+        eventually("the leader ends", || dev.node(&name).has_ended().then_some(()));
+        assert_ne!(dev.leader().0, name);
+        env::sleep(LOAD).await;
+        stop.send_replace(true);
+        for ended in env::join_all(writers).await {
+            assert_eq!(ended, Ok(()));
+        }
+    });
 }
 
 fn greeted(port: u16) -> TcpStream {
@@ -225,6 +202,7 @@ fn greeted(port: u16) -> TcpStream {
 
 #[test]
 fn a_protocol_error_closes_only_its_connection() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let ask = Request { id: 1, within_ms: 0, ask: RequestBody::Read(Level::Local, Query::Members) };

@@ -1,6 +1,6 @@
-//! Broker leases on real processes.
+//! Broker leases.
 
-use crate::common::{Cluster, binary, eventually, metric, stderr};
+use crate::common::{Cluster, Testbed, binary, eventually, metric, stderr};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -26,6 +26,7 @@ fn state(trio: &Cluster, at: u16) -> Value {
 
 #[test]
 fn a_lease_survives_an_election_and_fencing_tokens_increase() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let (_, first) = register(&trio, 0, "first", 600_000);
@@ -61,6 +62,7 @@ fn a_lease_survives_an_election_and_fencing_tokens_increase() {
 
 #[test]
 fn a_heartbeat_restores_an_expired_lease_unless_it_was_released_or_taken() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
     let expire = || eventually("it expires", || (state(&trio, 0) == "dead").then_some(()));
@@ -80,6 +82,7 @@ fn a_heartbeat_restores_an_expired_lease_unless_it_was_released_or_taken() {
 
 #[test]
 fn dead_brokers_get_no_partitions_and_draining_ones_are_notified() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
     let owners = |topic: &str| {
@@ -106,8 +109,7 @@ fn dead_brokers_get_no_partitions_and_draining_ones_are_notified() {
     assert!(trio.must(&["node", "list"]).contains("its broker is dead"));
     assert!(!owners("without").contains("n3"));
     trio.must(&["broker", "forget", "n3"]);
-    // On a busy machine a node may briefly appear to be down.
-    assert!((0..20).any(|again| owners(&format!("with-{again}")).contains("n3")));
+    assert!(owners("with").contains("n3"));
 
     for (name, body, status) in [
         ("n9", json!({ "instance": "a", "address": "b" }), 404),
@@ -122,6 +124,7 @@ fn dead_brokers_get_no_partitions_and_draining_ones_are_notified() {
 
 #[test]
 fn a_drain_resumes_with_the_broker_and_a_new_member_inherits_no_broker() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.must(&["topic", "create", "orders", "--partitions", "6"]);

@@ -1,6 +1,6 @@
-//! Schema compatibility, expected versions and the visibility timeout, on real nodes.
+//! Schema compatibility, expected versions and the visibility timeout.
 
-use crate::common::{Dev, get_json, http, http_json, http_with, stderr, stdout};
+use crate::common::{Dev, InFlight, Testbed, get_json, http_json, stderr, stdout};
 use serde_json::{Value, json};
 
 const INTEGER: &str = r#"{"type": "integer"}"#;
@@ -25,6 +25,7 @@ fn expect(dev: &Dev, requests: &[(&str, &str, u16, &str)]) {
 
 #[test]
 fn each_kind_of_compatibility_accepts_and_rejects_versions() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let (add, alter) = ("POST topics/t/schemas", "PATCH topics/t");
     let used = || call(&dev, "GET members", &[], "").1["entry_types"]["used"].as_u64();
@@ -72,6 +73,7 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
 
 #[test]
 fn links_stay_compatible_when_either_topic_gets_a_new_version() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let topic = |name, of, required, link: Value| {
         json!({ "name": name, "partitions": 1, "schema": { "type": of }, "compatibility": required, "link": link })
@@ -103,6 +105,7 @@ fn links_stay_compatible_when_either_topic_gets_a_new_version() {
 
 #[test]
 fn only_one_of_several_concurrent_versions_is_added() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(3, &[]);
     let strict =
         r#"{"name": "strict", "partitions": 1, "compatibility": "backward", "schema": false}"#;
@@ -117,20 +120,28 @@ fn only_one_of_several_concurrent_versions_is_added() {
     for (topic, headers, lost) in [("strict", &[][..], 409), ("t", &["If-Match: \"0\""], 412)] {
         let (path, port) = (&format!("/v1/topics/{topic}/schemas?timeout_ms=60000"), dev.http);
         let add = |n: u16| {
-            http_with(port + n, "POST", path, headers, json!({ "const": n }).to_string().as_bytes())
-                .0
+            InFlight::send(
+                port + n,
+                "POST",
+                path,
+                headers,
+                json!({ "const": n }).to_string().as_bytes(),
+            )
         };
-        let mut statuses = std::thread::scope(|scope| {
-            [0, 1, 2].map(|n| scope.spawn(move || add(n))).map(|it| it.join().expect("no panic"))
-        });
+        let mut statuses = [0, 1, 2].map(add).map(InFlight::status);
         statuses.sort_unstable();
         assert_eq!(statuses, [201, lost, lost], "{topic}");
     }
-    let add =
-        |n| http(dev.http + n, "POST", "/v1/topics/strict/schemas?timeout_ms=60000", b"true").1;
-    let bodies = std::thread::scope(|scope| {
-        [0, 1, 2].map(|n| scope.spawn(move || add(n))).map(|it| it.join().expect("no panic"))
-    });
+    let add = |n| {
+        InFlight::send(
+            dev.http + n,
+            "POST",
+            "/v1/topics/strict/schemas?timeout_ms=60000",
+            &[],
+            b"true",
+        )
+    };
+    let bodies = [0, 1, 2].map(add).map(|request| request.response().1);
     assert!(bodies.iter().all(|it| it.contains(r#""schema":3"#)), "equal schemas: {bodies:?}");
     let once = || {
         call(&dev, "POST topics/t/schemas", &["If-Match: \"1\"", "Idempotency-Key: \"a\""], INTEGER)
@@ -152,6 +163,7 @@ fn only_one_of_several_concurrent_versions_is_added() {
 
 #[test]
 fn the_visibility_timeout_is_set_altered_and_cleared() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let run = |line: &str| dev.run(&Vec::from_iter(line.split(' ')));
     for (line, expected) in [

@@ -1,10 +1,11 @@
 //! `If-Match` and `If-None-Match` are evaluated or rejected on every route that writes.
 
-use crate::common::{Dev, get_json, http_with};
+use crate::common::{Dev, Testbed, get_json, http_with};
 use crate::stale_access::{ADMIN, bearer, done, owner, user};
 
 #[test]
 fn no_write_ignores_an_entity_tag_that_matches_nothing() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     let alice = bearer(&user(dev.http, &owner(&dir.path().join("n1")), "alice", ADMIN));
     let api = get_json(dev.http, "/v1/openapi.json");
@@ -31,6 +32,7 @@ fn no_write_ignores_an_entity_tag_that_matches_nothing() {
 
 #[test]
 fn conditions_on_existence_are_evaluated_or_rejected() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     let alice = bearer(&user(dev.http, &owner(&dir.path().join("n1")), "alice", ADMIN));
     for name in ["parent", "child"] {

@@ -1,6 +1,6 @@
-//! The confirmation that a broker requests before it deletes data, on real processes.
+//! The confirmation that a broker requests before it deletes data.
 
-use crate::common::{Dev, call_json, eventually, http, stderr, stdout};
+use crate::common::{Dev, Testbed, call_json, eventually, http, stderr, stdout};
 use serde_json::{Value, json};
 
 /// Queries one node, and returns the status and response.
@@ -24,6 +24,7 @@ fn create(dev: &Dev, name: &str) -> u64 {
 
 #[test]
 fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     let first = create(&dev, "orders");
     for node in 0..3 {
@@ -73,6 +74,7 @@ fn every_node_returns_the_leaders_verdict_and_none_without_a_quorum() {
 
 #[test]
 fn an_invalid_request_is_rejected_with_its_reason() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let long = format!(r#"{{"kind":"topic","name":"{}","incarnation":1}}"#, "x".repeat(5000));
     for (body, word) in [

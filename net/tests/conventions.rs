@@ -1,25 +1,11 @@
 //! The conventions of the command line, checked for every command where possible.
 
-use crate::common::{binary, done, fed, holdfast, parse_json, stderr, stdout};
+use crate::common::commands::commands;
+use crate::common::{Testbed, binary, done, fed, holdfast, parse_json, stderr, stdout};
 use crate::logins::{secured, token};
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 use std::process::Output;
-
-/// Every visible command with its path, such as `kv put`.
-pub(crate) fn commands() -> Vec<(String, Command)> {
-    fn collect(prefix: &str, parent: &Command, all: &mut Vec<(String, Command)>) {
-        for command in parent.get_subcommands().filter(|it| !it.is_hide_set()) {
-            let path = format!("{prefix}{}", command.get_name());
-            all.push((path.clone(), command.clone()));
-            collect(&format!("{path} "), command, all);
-        }
-    }
-    let (mut root, mut all) = (holdfast_net::cli::command(), Vec::new());
-    root.build();
-    collect("", &root, &mut all);
-    all
-}
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -35,6 +21,7 @@ fn has_flag(command: &Command, name: &str) -> bool {
 
 #[test]
 fn help_lists_every_command_in_one_group() {
+    let _testbed = Testbed::start();
     let help = done(&run("--help"));
     for (name, _) in commands().iter().filter(|(path, _)| !path.contains(' ')) {
         assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}: {help}");
@@ -43,6 +30,7 @@ fn help_lists_every_command_in_one_group() {
 
 #[test]
 fn help_mentions_only_existing_flags() {
+    let _testbed = Testbed::start();
     for (path, mut command) in commands().into_iter().filter(|(_, it)| !it.has_subcommands()) {
         let help = command.render_long_help().to_string();
         // Text in backticks quotes other commands.
@@ -63,6 +51,7 @@ fn is_time(arg: &Arg) -> bool {
 
 #[test]
 fn every_duration_accepts_units_and_documents_bare_numbers() {
+    let _testbed = Testbed::start();
     let suffixes =
         ["-ms", "seconds", "days", "timeout", "ttl", "delay", "-age", "retention", "wait"];
     for (path, command) in commands() {
@@ -87,6 +76,7 @@ fn every_duration_accepts_units_and_documents_bare_numbers() {
 
 #[test]
 fn duration_settings_accept_units_from_every_source() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (_, serve) = commands().into_iter().find(|(path, _)| path == "serve").expect("serve");
     for id in serve.get_arguments().filter(|arg| is_time(arg)).map(|arg| arg.get_id().as_str()) {
@@ -99,11 +89,11 @@ fn duration_settings_accept_units_from_every_source() {
             for source in ["flag", "variable", "file"] {
                 let mut check = binary();
                 check.args(words("config check --json --name n1 --data-dir n1"));
-                check.args(words("--initial-members n1=127.0.0.1:7700")).current_dir(&dir);
+                check.args(words("--initial-members n1=127.0.0.1:7700"));
                 match source {
                     "flag" => check.arg(format!("--{}={value}", id.replace('_', "-"))),
                     "variable" => check.env(format!("HOLDFAST_{}", id.to_uppercase()), &value),
-                    _ => check.arg("--config=file"),
+                    _ => check.arg("--config").arg(dir.path().join("file")),
                 };
                 let report = parse_json(&done(&check.output().expect("it runs")));
                 assert_eq!(report["settings"][&key]["value"], ms, "{key} = {value} in a {source}");
@@ -114,6 +104,7 @@ fn duration_settings_accept_units_from_every_source() {
 
 #[test]
 fn every_client_command_takes_connection_flags_first() {
+    let _testbed = Testbed::start();
     let flags = "--endpoints=u --endpoint u --json --cacert f --cert f --key kv --token-file f";
     for (path, _) in commands().iter().filter(|(_, command)| has_flag(command, "endpoint")) {
         // The last flag is invalid: the command must have parsed the others, and does not run.
@@ -127,6 +118,7 @@ fn every_client_command_takes_connection_flags_first() {
 
 #[test]
 fn synonyms_work_or_name_the_right_command() {
+    let _testbed = Testbed::start();
     let root = holdfast_net::cli::command();
     for noun in words("kv topic stream link remote broker user role token") {
         let noun = root.find_subcommand(noun).expect("a command");
@@ -152,6 +144,7 @@ fn synonyms_work_or_name_the_right_command() {
 
 #[test]
 fn errors_contain_no_footer_or_control_character() {
+    let _testbed = Testbed::start();
     let error = stdout(&run("--json kv put a b --ttl 3"));
     assert!(error.contains("--ttl") && !error.contains("For more"), "{error}");
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -163,6 +156,7 @@ fn errors_contain_no_footer_or_control_character() {
 
 #[test]
 fn conventions_hold_against_a_node() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (dev, home) = (secured(dir.path()), dir.path());
     let as_user = |user: &str, line: &str, input: &str| {

@@ -1,92 +1,13 @@
 //! How commands choose their endpoints, and fail over between them.
 
-use crate::common::{Dev, Process, binary, done, eventually, holdfast, http, stderr, stdout};
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-use std::thread::spawn;
-
-/// An endpoint that completes TCP handshakes and never responds, like a stopped process.
-pub(crate) fn hung() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let url = format!("http://{}", listener.local_addr().expect("bound"));
-    (listener, url)
-}
-
-/// What a [`Proxy`] does with requests other than `GET`.
-#[derive(Copy, Clone, PartialEq, Eq)]
-pub(crate) enum Writes {
-    Forward,
-    /// Never forwards them, like a node without a quorum.
-    Stall,
-    /// Forwards them, and closes the connection instead of returning the response.
-    LoseResponse,
-}
-
-pub(crate) struct Rules {
-    pub(crate) port: u16,
-    pub(crate) writes: Writes,
-    /// Everything that clients have sent.
-    pub(crate) received: String,
-}
-
-/// A proxy in front of a node of the test.
-pub(crate) struct Proxy {
-    pub(crate) url: String,
-    rules: Arc<Mutex<Rules>>,
-}
-
-impl Proxy {
-    pub(crate) fn start(port: u16, writes: Writes) -> Self {
-        let (listener, url) = hung();
-        let rules = Arc::new(Mutex::new(Rules { port, writes, received: String::new() }));
-        let shared = Arc::clone(&rules);
-        spawn(move || listener.incoming().flatten().for_each(|client| relay(client, &shared)));
-        Self { url, rules }
-    }
-
-    pub(crate) fn rules(&self) -> std::sync::MutexGuard<'_, Rules> {
-        self.rules.lock().expect("unpoisoned")
-    }
-}
-
-fn relay(client: TcpStream, rules: &Arc<Mutex<Rules>>) {
-    let port = rules.lock().expect("unpoisoned").port;
-    let Ok(node) = TcpStream::connect(("127.0.0.1", port)) else { return };
-    let (from_node, to_client) =
-        (node.try_clone().expect("open"), client.try_clone().expect("open"));
-    let mode = Arc::new(Mutex::new(Writes::Forward));
-    let (rules, request_mode) = (Arc::clone(rules), Arc::clone(&mode));
-    spawn(move || {
-        copy(client, node, |part| {
-            let (mut rules, mut mode) =
-                (rules.lock().expect("unpoisoned"), request_mode.lock().expect("unpoisoned"));
-            rules.received += &String::from_utf8_lossy(part);
-            if !part.starts_with(b"GET ") {
-                *mode = rules.writes;
-            }
-            Some(*mode != Writes::Stall)
-        });
-    });
-    let lost = move || *mode.lock().expect("unpoisoned") == Writes::LoseResponse;
-    spawn(move || copy(from_node, to_client, |_| (!lost()).then_some(true)));
-}
-
-/// Copies the parts for which `decide` returns true, and closes when it returns `None`.
-fn copy(mut from: TcpStream, mut to: TcpStream, decide: impl Fn(&[u8]) -> Option<bool>) {
-    let mut buffer = [0; 8192];
-    while let Ok(length @ 1..) = from.read(&mut buffer) {
-        let Some(forward) = decide(&buffer[..length]) else { break };
-        if forward && to.write_all(&buffer[..length]).is_err() {
-            break;
-        }
-    }
-    // The other side may have closed first.
-    drop(to.shutdown(Shutdown::Both));
-}
+use crate::common::proxy::{Proxy, Writes, hung};
+use crate::common::{
+    Dev, Process, Testbed, binary, done, eventually, holdfast, http, stderr, stdout,
+};
 
 #[test]
 fn endpoints_come_from_a_comma_list_or_the_variable_and_the_flag_wins() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     let ((_listener, silent), url) = (hung(), dev.url(0));
     done(&holdfast(&["kv", "put", "k", "v", "--endpoint", &format!("{silent}, {url},")]));
@@ -114,13 +35,15 @@ fn endpoints_come_from_a_comma_list_or_the_variable_and_the_flag_wins() {
 
 #[test]
 fn no_command_waits_for_a_hung_endpoint() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let dev = Dev::start(&dir.path().join("dev"), 1, &[]);
     let (_listener, silent) = hung();
     // With this timeout, a command that waits for the first endpoint outlasts the test.
     let start = |words: &str| {
         let mut command = binary();
-        command.current_dir(dir.path()).args(words.split(' ')).args(["--timeout", "3600"]);
+        let in_dir = |word: &str| if word == "image" { dir.path().join(word) } else { word.into() };
+        command.args(words.split(' ').map(in_dir)).args(["--timeout", "3600"]);
         command.args(["--endpoint", &silent, "--endpoint", &dev.url(0)]);
         Process::start(command)
     };
@@ -147,6 +70,7 @@ fn no_command_waits_for_a_hung_endpoint() {
 
 #[test]
 fn failover_applies_a_write_once() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let proxies = [(); 2].map(|()| Proxy::start(dev.http, Writes::LoseResponse));
     let lossy = format!("{},{}", proxies[0].url, proxies[1].url);

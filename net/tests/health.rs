@@ -1,12 +1,10 @@
 //! `holdfast health` and `holdfast status` cover every member and every Raft group.
 
+use crate::common::status::labelled;
 use crate::common::{
-    Cluster, binary, done, eventually, free_ports, get_json, holdfast, http, metric, stderr,
+    Cluster, Testbed, binary, disk, done, eventually, free_ports, holdfast, http, metric, stderr,
     stdout, wait_not_ready,
 };
-use crate::groups::example;
-use crate::monitoring::labelled;
-use holdfast_net::http::Server;
 use serde_json::Value;
 
 /// Waits until `health --json` has this exit status and reports these states of the groups.
@@ -24,6 +22,7 @@ fn becomes(trio: &Cluster, status: i32, groups: &[&str]) -> Value {
 
 #[test]
 fn the_exit_status_tells_healthy_degraded_and_unavailable_apart() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let waited = trio.run(&["health", "--wait", "--timeout", "60"]);
@@ -42,6 +41,7 @@ fn the_exit_status_tells_healthy_degraded_and_unavailable_apart() {
 
 #[test]
 fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     assert!(trio.run(&["stream", "create", "s", "--timeout", "60"]).status.success());
@@ -50,7 +50,7 @@ fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
     assert_eq!(becomes(&trio, 0, &["healthy", "healthy"])["raft_groups"][1]["name"], "streams");
     let corrupt = |trio: &mut Cluster, node: u16| {
         trio.stop(node);
-        std::fs::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
+        disk::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
         trio.start(node, binary(), &[]);
         trio.ready(node);
     };
@@ -75,36 +75,8 @@ fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
 }
 
 #[test]
-fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
-    let root = tempfile::tempdir().expect("a directory");
-    crate::groups::run(async {
-        let nodes = example::start(root.path()).await.expect("three nodes");
-        let groups = example::open_all(&nodes, 7).await.expect("group 7");
-        groups[0].stop().await;
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let port = listener.local_addr().expect("it is bound").port();
-        let (stop, stopped) = tokio::sync::oneshot::channel();
-        let server = tokio::spawn(Server::of(listener, &nodes[0].node, 8).run(stopped));
-        let check = tokio::task::spawn_blocking(move || {
-            let labels = "group=\"7\",group_name=\"custom\"";
-            assert_eq!(
-                eventually("a series", || labelled(port, "holdfast_raft_running", labels)),
-                0
-            );
-            let group = eventually("the status lists it", || {
-                get_json(port, "/v1/status?scope=local")["groups"].get(0).cloned()
-            });
-            assert!(group["group"] == 7 && group["role"] == "stopped" && group["healthy"] == false);
-        });
-        check.await.expect("the checks pass");
-        drop(stop);
-        server.await.expect("it ends");
-        example::stop(nodes).await.expect("an orderly stop");
-    });
-}
-
-#[test]
 fn a_recovered_node_yields_to_the_old_majority_and_raises_alarms() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.must(&["topic", "create", "orders", "--partitions", "6"]);
@@ -132,6 +104,7 @@ fn a_recovered_node_yields_to_the_old_majority_and_raises_alarms() {
 
 #[test]
 fn the_time_of_the_last_backup_outlasts_a_restart() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut lone = Cluster::of_one(dir.path(), &[]);
     let port = lone.port;

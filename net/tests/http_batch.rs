@@ -1,9 +1,10 @@
 //! Each write in a batch gets the response that it would get alone.
 
-use crate::common::{Dev, call_json, http, http_with};
+use crate::common::{Dev, Testbed, call_json, http, http_with};
 use crate::stale_access::{ADMIN, bearer, done, owner, user};
+use holdfast_env::clock;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Sends a batch, and returns the status and body.
 fn batch(port: u16, writes: &Value) -> (u16, Value) {
@@ -17,6 +18,7 @@ fn statuses(answer: &Value) -> Vec<u64> {
 
 #[test]
 fn batched_and_single_writes_get_the_same_responses() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     for (method, path, body) in [
@@ -86,6 +88,7 @@ fn batched_and_single_writes_get_the_same_responses() {
 
 #[test]
 fn one_invalid_write_rejects_the_batch_and_is_named() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let good = json!({"put": {"key": "a", "value": "x"}});
@@ -134,6 +137,7 @@ fn one_invalid_write_rejects_the_batch_and_is_named() {
 
 #[test]
 fn writes_to_one_key_keep_their_order_at_every_node() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     for node in 0..3 {
         let key = format!("k{node}");
@@ -160,15 +164,16 @@ fn writes_to_one_key_keep_their_order_at_every_node() {
 
 #[test]
 fn without_a_quorum_every_write_gets_a_timely_response() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     let (_, _, leader) = dev.leader();
     dev.kill_all_but(leader);
-    let begun = Instant::now();
+    let begun = clock::instant();
     let put = |key: &str| json!({"put": {"key": key, "value": "x"}});
     let body = json!({"writes": [put("a"), put("a"), put("b")]}).to_string();
     let path = "/v1/batch?timeout_ms=500";
     let (status, text) = http(dev.http + leader, "POST", path, body.as_bytes());
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+    assert!(clock::since(begun) < Duration::from_secs(10), "{:?}", clock::since(begun));
     assert_eq!(status, 200, "{text}");
     let answer: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(statuses(&answer), [503; 3], "{answer}");
@@ -181,6 +186,7 @@ fn without_a_quorum_every_write_gets_a_timely_response() {
 
 #[test]
 fn a_retry_does_not_let_a_rejected_write_overtake_a_later_one() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let alice = bearer(&user(port, &owner(&dir.path().join("n1")), "alice", ADMIN));

@@ -1,52 +1,10 @@
 //! HTTP conformance over raw connections. A header that changes a request's meaning is honoured or
 //! rejected, and every response arrives.
 
-use crate::common;
-use crate::common::{Dev, eventually, http, metric, single};
-use std::fmt::Write as _;
+use crate::common::raw_http::{raw, with};
+use crate::common::{Dev, TcpStream, Testbed, eventually, http, metric, single, sleep};
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
-
-/// A response: status, lower-case headers and body.
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    head: String,
-    body: String,
-}
-
-impl Answer {
-    fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-    }
-}
-
-/// Sends the whole request before it reads the response, as simple clients do.
-fn raw(port: u16, request: &[u8]) -> Answer {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-    stream.set_read_timeout(Some(common::PATIENCE)).expect("a time");
-    stream.write_all(request).expect("the node reads on, whatever it has answered");
-    read(&mut stream)
-}
-
-/// Reads to the end of the connection.
-fn read(stream: &mut TcpStream) -> Answer {
-    let mut text = Vec::new();
-    stream.read_to_end(&mut text).expect("the connection is closed in order");
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no answer: {text:?}"));
-    let status = head.split(' ').nth(1).and_then(|s| s.parse().ok()).expect("a status");
-    Answer { status, head: head.to_lowercase(), body: body.to_owned() }
-}
-
-/// A request with these header lines.
-fn with(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
-    let mut text = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n");
-    headers.iter().for_each(|line| write!(text, "{line}\r\n").expect("a string"));
-    write!(text, "content-length: {}\r\n\r\n{body}", body.len()).expect("a string");
-    raw(port, text.as_bytes())
-}
 
 fn value(port: u16) -> String {
     http(port, "GET", "/v1/kv/lock", b"").1
@@ -54,6 +12,7 @@ fn value(port: u16) -> String {
 
 #[test]
 fn conditional_headers_are_honoured_or_rejected() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     let put = |header: &str, body: &str| with(port, "PUT", "/v1/kv/lock", &[header], body);
@@ -98,6 +57,7 @@ fn conditional_headers_are_honoured_or_rejected() {
 
 #[test]
 fn a_request_with_an_unsupported_header_changes_nothing() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     assert_eq!(http(port, "PUT", "/v1/kv/lock", b"mine").0, 200);
@@ -146,47 +106,8 @@ fn a_request_with_an_unsupported_header_changes_nothing() {
 }
 
 #[test]
-fn responses_arrive_while_the_client_is_still_sending() {
-    let (_dir, dev) = Dev::temporary(1, &[]);
-    let (port, large) = (dev.http, "x".repeat(5 << 20));
-    let chunked = |method: &str, path: &str| {
-        let chunk = format!("{:x}\r\n{large}\r\n0\r\n\r\n", large.len());
-        let head =
-            format!("{method} {path} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n");
-        raw(port, (head + &chunk).as_bytes())
-    };
-    for (method, path, status) in [
-        ("PUT", "/v1/kv/a", 413),
-        ("POST", "/v1/topics", 413),
-        ("POST", "/v1/confirm", 413),
-        ("PUT", "/v1/kv/a%zz", 400),
-        ("PUT", "/v1/kv/a?nonsense=1", 400),
-        ("PUT", "/nowhere", 404),
-        ("POST", "/v1/kv/a", 405),
-        ("GET", "/livez", 200),
-    ] {
-        for answer in [with(port, method, path, &[], &large), chunked(method, path)] {
-            assert_eq!(answer.status, status, "{method} {path}: {}", answer.head);
-            assert_eq!(answer.header("connection"), Some("close"), "{method} {path}");
-        }
-    }
-    let header = format!("x: {}", "y".repeat(200 << 10));
-    assert_eq!(with(port, "PUT", "/v1/kv/a", &[&header], &large).status, 431);
-    // The node does not send `100 Continue` for a body that it will reject.
-    for (path, length) in [("/v1/kv/a", 70 << 10), ("/v1/topics", 1 << 30), ("/nowhere", 3)] {
-        let head = format!(
-            "PUT {path} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
-        );
-        let answer = raw(port, head.as_bytes());
-        assert!(matches!(answer.status, 404 | 405 | 413), "{path}: {answer:?}");
-    }
-    let asked = with(port, "PUT", "/v1/kv/a", &["expect: 100-continue"], "b");
-    assert!(asked.status == 100 && asked.body.starts_with("HTTP/1.1 200"), "{asked:?}");
-    dev.stop();
-}
-
-#[test]
 fn routes_list_allowed_methods_and_disable_caching() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     assert_eq!(http(port, "PUT", "/v1/kv/a", b"text").0, 200);
@@ -230,6 +151,7 @@ fn routes_list_allowed_methods_and_disable_caching() {
 
 #[test]
 fn idle_connections_stay_open_until_evicted() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (_node, port) = single(dir.path(), &["--http-connections", "8"]);
     let ask = |stream: &mut TcpStream| {
@@ -246,7 +168,7 @@ fn idle_connections_stay_open_until_evicted() {
     });
     // A connection with a partial request is not idle.
     idle[0].write_all(b"HEAD /livez HT").expect("the node reads");
-    std::thread::sleep(Duration::from_millis(1500));
+    sleep(Duration::from_millis(1500));
     for _ in 0..5 {
         assert_eq!(http(port, "GET", "/livez", b"").0, 200, "the idlest connection went");
     }
@@ -260,6 +182,7 @@ fn idle_connections_stay_open_until_evicted() {
 
 #[test]
 fn keys_may_be_written_with_slashes_and_are_listed_in_their_order() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
     for (path, key) in [

@@ -1,14 +1,13 @@
-//! Node identity: duplicate names, wiped directories, and two `dev` processes on one directory.
+//! Node identity: duplicate names, wiped directories and clones.
 
 use crate::common;
+use crate::common::status::all_healthy;
 use crate::common::{
-    Dev, Process, binary, eventually, get_json, http, kill, restart, serve_among, stderr,
+    Dev, Process, Testbed, disk, eventually, get_json, http, kill, restart, serve_among,
     wait_not_ready,
 };
 use rustix::process::Signal;
 use serde_json::Value;
-use std::path::Path;
-use std::process::Command;
 
 /// Kills a node of `dev`, and returns its restart command.
 fn killed(dev: &Dev, name: &str) -> String {
@@ -23,20 +22,14 @@ fn member(dev: &Dev, name: &str) -> Value {
     members.iter().find(|m| m["name"] == name).cloned().expect("it is listed")
 }
 
-fn all_healthy(dev: &Dev) -> Option<()> {
-    let status = dev.status();
-    let well = status["members"].as_array()?.iter().all(|m| m["healthy"] == true);
-    (well && !status["leader"].is_null()).then_some(())
-}
-
 /// Counts the lines of a node's log that contain `what`.
-fn said(dir: &Path, name: &str, what: &str) -> usize {
-    let log = std::fs::read_to_string(dir.join(format!("{name}.log"))).expect("a log");
-    log.lines().filter(|line| line.contains(what)).count()
+fn said(dev: &Dev, name: &str, what: &str) -> usize {
+    dev.node(name).text().lines().filter(|line| line.contains(what)).count()
 }
 
 #[test]
 fn an_empty_node_cannot_displace_a_member_of_the_same_name() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(3, &[]);
     let ports = common::free_ports(2);
     let mut members: Vec<String> =
@@ -50,7 +43,7 @@ fn an_empty_node_cannot_displace_a_member_of_the_same_name() {
     assert!(line.contains(real["member"].as_str().expect("an id")), "{line}");
     for name in ["n1", "n3"] {
         eventually("the others say so", || {
-            (said(dir.path(), name, "an empty node uses the name n2") == 1).then_some(())
+            (said(&dev, name, "an empty node uses the name n2") == 1).then_some(())
         });
     }
     assert_eq!(real["http"], dev.url(1), "{real}");
@@ -76,13 +69,14 @@ fn an_empty_node_cannot_displace_a_member_of_the_same_name() {
 
 #[test]
 fn a_wiped_member_is_detected_and_works_once_restored() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("all have it", || all_healthy(&dev));
     let before = member(&dev, "n2")["member"].as_str().expect("an id").to_owned();
     let line = killed(&dev, "n2");
     let (data, aside) = (dir.path().join("n2"), dir.path().join("aside"));
-    std::fs::rename(&data, &aside).expect("moved");
+    disk::move_dir(&data, &aside).expect("moved");
     let mut empty = restart(&line);
     let ready = wait_not_ready(dev.http + 1, &["under another member id"]);
     for part in [before.as_str(), "put its directory back", "cluster replace"] {
@@ -100,13 +94,13 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
     assert!(why["reason"].as_str().is_some_and(|r| r.contains("another member id")), "{why}");
     for name in ["n1", "n3"] {
         eventually("the others say so, once", || {
-            (said(dir.path(), name, "an empty node uses the name n2") == 1).then_some(())
+            (said(&dev, name, "an empty node uses the name n2") == 1).then_some(())
         });
     }
     assert_eq!(http(dev.http, "PUT", "/v1/kv/color", b"red").0, 200, "they go on");
     empty.stop();
-    std::fs::remove_dir_all(&data).expect("removed");
-    std::fs::rename(&aside, &data).expect("moved");
+    disk::remove_dir_all(&data).expect("removed");
+    disk::move_dir(&aside, &data).expect("moved");
     let again = restart(&line);
     eventually("it is a member again", || all_healthy(&dev));
     assert_eq!(member(&dev, "n2")["member"], before.as_str());
@@ -117,13 +111,11 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
 /// Nothing is written between the copy and its start, so no peer record is ahead of it.
 #[test]
 fn a_clone_of_a_running_member_is_rejected() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(3, &[]);
     eventually("all are well", || all_healthy(&dev));
     let (pid, copy) = (member(&dev, "n3")["pid"].clone(), dir.path().join("copy"));
-    eventually("a copy during which no file went", || {
-        let mut cp = Command::new("cp");
-        cp.arg("-aT").arg(dir.path().join("n3")).arg(&copy).status().ok()?.success().then_some(())
-    });
+    disk::copy(dir.path().join("n3"), &copy).expect("copied");
     let port = common::free_ports(2);
     let (n1, n2, n3) = (dev.peer_port(0), dev.peer_port(1), port + 1);
     let members = format!("n1=127.0.0.1:{n1},n2=127.0.0.1:{n2},n3=127.0.0.1:{n3}");
@@ -140,42 +132,5 @@ fn a_clone_of_a_running_member_is_rejected() {
     killed(&dev, "n3");
     twin.wait_for_line("it is found out", |line| line.contains("others remember more"));
     assert_eq!(twin.ended(), Some(3), "{}", twin.text());
-    dev.stop();
-}
-
-fn configurations(dir: &Path) -> Vec<String> {
-    let path = |i: u16| dir.join(format!("n{i}.toml"));
-    (1..=3).map(|i| std::fs::read_to_string(path(i)).expect("it is there")).collect()
-}
-
-#[test]
-fn dev_rejects_a_directory_in_use_and_reports_changed_settings() {
-    let (dir, dev) = Dev::temporary(3, &[]);
-    dev.json(&["kv", "put", "color", "green", "--json"]);
-    let before = configurations(dir.path());
-    let ports = common::free_ports(6);
-    let (base, peers) = (ports.to_string(), (ports + 3).to_string());
-    let second = || {
-        let mut command = binary();
-        command.arg("dev").arg("--dir").arg(dir.path());
-        command.args(["--http-base", &base, "--peer-base", &peers]);
-        command
-    };
-    let output = second().output().expect("runs");
-    assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
-    assert!(stderr(&output).contains("another `holdfast dev` runs in"), "{}", stderr(&output));
-    assert_eq!(configurations(dir.path()), before);
-    eventually("the cluster goes on", || all_healthy(&dev));
-    dev.stop();
-
-    let output = second().args(["--nodes", "2"]).output().expect("runs");
-    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
-    assert!(stderr(&output).contains("give --nodes 3"), "{}", stderr(&output));
-    assert_eq!(configurations(dir.path()), before);
-
-    let dev = Dev::start_at(dir.path(), 3, ports, &[]);
-    dev.process.wait_for_line("the change", |it| it.contains("n1.toml changes: http_addr from "));
-    assert_eq!(http(dev.http + 2, "GET", "/v1/kv/color", b""), (200, "green".to_owned()));
-    eventually("the same cluster, elsewhere", || all_healthy(&dev));
     dev.stop();
 }

@@ -2,7 +2,7 @@
 //! older build.
 
 use crate::common::{
-    Cluster, Process, binary, eventually, get_json, http_with, metric, stderr, stdout,
+    Cluster, Process, Testbed, binary, eventually, get_json, http_with, metric, stderr, stdout,
 };
 use serde_json::Value;
 
@@ -16,6 +16,7 @@ fn write(trio: &Cluster, node: u16) -> (u16, String) {
 
 #[test]
 fn a_new_entry_type_waits_for_all_members_and_then_excludes_older_builds() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::with_flags_on_n3(dir.path(), &OLDER);
     for node in 0..3 {
@@ -81,6 +82,7 @@ fn restarted_without_n3(dir: &std::path::Path, flags_of_n3: &[&str]) -> Cluster 
 
 #[test]
 fn a_restarted_majority_remembers_the_version_of_a_member_that_is_down() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = restarted_without_n3(dir.path(), &[]);
     eventually("the write is accepted", || {
@@ -92,6 +94,7 @@ fn a_restarted_majority_remembers_the_version_of_a_member_that_is_down() {
 
 #[test]
 fn an_older_member_that_is_down_still_blocks_new_entry_types_after_a_restart() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = restarted_without_n3(dir.path(), &OLDER);
     eventually("the write is rejected because of n3", || {

@@ -1,6 +1,6 @@
-//! Topic links through the command line and HTTP, on real processes.
+//! Topic links through the command line and HTTP.
 
-use crate::common::{Dev, call_json, eventually, stderr, stdout};
+use crate::common::{Dev, Testbed, call_json, eventually, stderr, stdout};
 use serde_json::{Value, json};
 
 fn with_topics(dir: &std::path::Path) -> Dev {
@@ -15,6 +15,7 @@ fn with_topics(dir: &std::path::Path) -> Dev {
 
 #[test]
 fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let dev = with_topics(dir.path());
     let attach = |more: &[&str]| dev.json(&[&["link", "attach", "--json"], more].concat());
@@ -53,6 +54,7 @@ fn links_are_created_listed_and_removed_and_a_stale_detach_is_harmless() {
 
 #[test]
 fn invalid_links_are_rejected_and_retries_create_one_link() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let dev = with_topics(dir.path());
     let attach = || call_json(dev.http, "PUT", "/v1/links/retries", &json!({ "parent": "orders" }));

@@ -1,9 +1,10 @@
 //! `login`, `whoami` and `logout`, and input files as editors save them.
 
+use crate::common;
+use crate::common::proxy::{Proxy, Writes};
 use crate::common::{
-    Dev, PASSWORD, Process, binary, done, fed, http_with, stderr, stdout, wait_for_owner,
+    Dev, PASSWORD, Process, Testbed, binary, done, fed, http_with, stderr, stdout, wait_for_owner,
 };
-use crate::endpoints::{Proxy, Writes};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Output;
@@ -43,6 +44,7 @@ fn parsed(output: &Output) -> Value {
 
 #[test]
 fn login_sets_the_default_cluster_and_logout_revokes_the_token() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (home, dev) = (dir.path(), secured(dir.path()));
     let url = dev.url(0);
@@ -87,6 +89,7 @@ fn login_sets_the_default_cluster_and_logout_revokes_the_token() {
 
 #[test]
 fn a_saved_token_is_not_sent_to_another_cluster() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (home, ours) = (dir.path(), secured(dir.path()));
     let other = Dev::start(&home.join("other"), 1, &[]);
@@ -123,6 +126,7 @@ fn a_saved_token_is_not_sent_to_another_cluster() {
 
 #[test]
 fn input_may_have_a_byte_order_mark_and_crlf_but_values_stay_exact() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (home, dev) = (dir.path(), secured(dir.path()));
     let file = home.join("input");
@@ -131,7 +135,7 @@ fn input_may_have_a_byte_order_mark_and_crlf_but_values_stay_exact() {
         std::fs::write(&file, input).expect("written");
         let mut command = binary();
         command.env("XDG_CONFIG_HOME", home).args(args).args(["--endpoint", &dev.url(0)]);
-        command.stdin(std::fs::File::open(&file).expect("it exists")).output().expect("it runs")
+        common::feed(&mut command, input)
     };
     let encodings: [fn(String) -> Vec<u8>; 3] = [
         String::into_bytes,
@@ -160,6 +164,7 @@ fn input_may_have_a_byte_order_mark_and_crlf_but_values_stay_exact() {
 
 #[test]
 fn whoami_shows_full_access_and_a_wrong_data_dir_is_named() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path();
     let dev = Dev::start(&home.join("dev"), 1, &[]);

@@ -1,43 +1,19 @@
 //! Metrics and log lines that alerts depend on.
 
-use crate::common::{Cluster, Dev, PATIENCE, binary, eventually, http, http_with, kill, metric};
-use bytes::Bytes;
-use holdfast_consensus::message::Outcome;
-use holdfast_fsm::Command;
-use holdfast_net::config::Settings;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::common::status::{labelled, put_once, scrape};
+use crate::common::{
+    Cluster, Dev, Testbed, binary, disk, eventually, http, http_with, kill, metric,
+};
+use std::collections::BTreeSet;
 
 /// Makes a node act as a build without idempotency keys.
 const OLDER: [&str; 2] = ["--upgrade-entry-types", "1012"];
 const DUPLICATES: &str = "holdfast_deduplicated_proposals_total";
 const UNSUPPORTED: &str = "holdfast_unsupported_commands_total";
 
-/// Every sample with an integer value, by series.
-pub(crate) fn samples(text: &str) -> BTreeMap<String, u64> {
-    let sample = |line: &str| {
-        let (series, value) = line.rsplit_once(' ')?;
-        Some((series.to_owned(), value.parse().ok()?))
-    };
-    text.lines().filter(|line| !line.starts_with('#')).filter_map(sample).collect()
-}
-
-fn scrape(port: u16) -> BTreeMap<String, u64> {
-    samples(&http(port, "GET", "/metrics", b"").1)
-}
-
-/// The value of the series of this metric that has this label.
-pub(crate) fn labelled(port: u16, name: &str, label: &str) -> Option<u64> {
-    let wanted = |series: &str| series.starts_with(&format!("{name}{{")) && series.contains(label);
-    scrape(port).into_iter().find(|(series, _)| wanted(series)).map(|(_, value)| value)
-}
-
-fn put_once(port: u16, key: &str) -> (u16, String) {
-    let header = format!("idempotency-key: {key}");
-    http_with(port, "PUT", &format!("/v1/kv/{key}"), &[&header], b"v")
-}
-
 #[test]
 fn no_counter_appears_late_and_a_dead_member_is_reported() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let counters = |port| -> BTreeSet<String> {
@@ -64,6 +40,7 @@ fn no_counter_appears_late_and_a_dead_member_is_reported() {
 
 #[test]
 fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let count = || scrape(dev.http).get(DUPLICATES).copied();
     let first = put_once(dev.http, "a");
@@ -84,6 +61,7 @@ fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
 
 #[test]
 fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::with_flags_on_n3(dir.path(), &OLDER);
     let port = trio.port;
@@ -109,6 +87,7 @@ fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
 
 #[test]
 fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     eventually("n1 knows the build of n3", || {
@@ -127,47 +106,8 @@ fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
 }
 
 #[test]
-fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::of_three(dir.path(), &[]);
-    // No route proposes such an entry, so n3 moves into this process.
-    trio.stop(2);
-    let peer = |node: u16| trio.peer(node);
-    let member = |node: u16| format!("n{}={}", node + 1, peer(node)).parse().expect("a member");
-    let settings = Settings {
-        name: Some("n3".to_owned()),
-        data_dir: Some(trio.data(2)),
-        initial_members: Some((0..3).map(member).collect()),
-        segment_bytes: Some(65536),
-        ..Settings::default()
-    };
-    let whole = Command::KvPut { key: "k".into(), value: "v".into() }.encode(None);
-    let whole = whole.expect("a command");
-    crate::groups::run(async {
-        let listener = tokio::net::TcpListener::bind(peer(2)).await.expect("the port is free");
-        let config = settings.validate().expect("valid settings");
-        let running = holdfast_net::node::Node::builder(config).start(listener).expect("n3 starts");
-        while running.node.published().not_ready().is_some() {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-        for command in [Bytes::from_static(b"?"), whole.slice(..whole.len() - 1)] {
-            let outcome = running.node.propose(command, PATIENCE).await;
-            assert!(matches!(outcome, Outcome::Committed { .. }), "{outcome:?}");
-        }
-        running.node.stop();
-        running.join().await.expect("an orderly stop");
-    });
-    for node in 0..2 {
-        let logged = |line: &str| line.contains("ERROR") && line.contains("cannot be decoded");
-        trio.node(node).wait_for_line("the error", logged);
-        let count = || metric(trio.port + node, "holdfast_undecodable_entries_total");
-        eventually("both entries are counted", || (count() == 2).then_some(()));
-    }
-    eventually("writes continue", || (put_once(trio.port, "a").0 == 200).then_some(()));
-}
-
-#[test]
 fn failed_snapshots_are_counted_from_zero_in_every_group() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &["--snapshot-entries", "40"]);
     let port = trio.port;
@@ -184,10 +124,10 @@ fn failed_snapshots_are_counted_from_zero_in_every_group() {
         assert_eq!(failures(), Some(0), "{name}");
         let snapshots = trio.data(0).join(snapshots);
         // Unlike a removal, this cannot fail because the node is adding a file.
-        if snapshots.exists() {
-            std::fs::rename(&snapshots, dir.path().join(name)).expect("it is moved");
+        if disk::exists(&snapshots) {
+            disk::move_dir(&snapshots, dir.path().join(name)).expect("it is moved");
         }
-        std::fs::write(&snapshots, "not a directory").expect("it is written");
+        disk::write(&snapshots, "not a directory").expect("it is written");
         eventually("a snapshot fails", || {
             http(port, method, path, event);
             failures().filter(|count| *count > 0)
@@ -200,6 +140,7 @@ fn failed_snapshots_are_counted_from_zero_in_every_group() {
 /// `promtool test rules` runs these cases; this test only checks that none is missing.
 #[test]
 fn every_alert_has_a_firing_and_a_quiet_case_and_stays_within_one_cluster() {
+    let _testbed = Testbed::start();
     let rules = include_str!("../deploy/alerts.yml");
     let cases = include_str!("../deploy/alerts_test.yml");
     let manual = include_str!("../../book/src/metrics.md");

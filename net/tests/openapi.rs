@@ -1,6 +1,6 @@
 //! The OpenAPI document states the bounds that the node enforces.
 
-use crate::common::{Dev, get_json, http};
+use crate::common::{Dev, Testbed, get_json, http};
 use serde_json::{Value, json};
 
 fn start() -> (tempfile::TempDir, Dev, Value) {
@@ -27,6 +27,7 @@ fn expect(valid: bool, (status, body): (u16, String), request: &str) {
 
 #[test]
 fn query_parameters_are_accepted_exactly_within_their_documented_bounds() {
+    let _testbed = Testbed::start();
     let (_dir, dev, document) = start();
     dev.json(&["topic", "create", "x", "--partitions", "1", "--json"]);
     dev.json(&["stream", "create", "x", "--json"]);
@@ -51,6 +52,7 @@ fn query_parameters_are_accepted_exactly_within_their_documented_bounds() {
 
 #[test]
 fn body_fields_are_accepted_exactly_within_their_documented_bounds() {
+    let _testbed = Testbed::start();
     let (_dir, dev, document) = start();
     dev.json(&["stream", "create", "s", "--json"]);
     let check = |(schema, field): (&str, &str), request: &str, body: &dyn Fn(u64) -> Value| {

@@ -1,6 +1,6 @@
-//! Where real nodes place partitions: children apart from their parents, and a share on each new voter.
+//! Where nodes place partitions: children apart from their parents, and a share on each new voter.
 
-use crate::common::{Cluster, binary, eventually, get_json, http, http_json, stderr};
+use crate::common::{Cluster, Testbed, binary, eventually, get_json, http, http_json, stderr};
 use serde_json::{Value, json};
 
 /// The owner of each partition, once all `count` have one.
@@ -19,6 +19,7 @@ fn run(cluster: &Cluster, command: &str) {
 
 #[test]
 fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_parent() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::of_one(dir.path(), &[]);
     let port = cluster.port;
@@ -46,6 +47,7 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
 
 #[test]
 fn a_topic_with_a_link_is_created_completely_or_not_at_all() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1020"]);
     let port = trio.port;

@@ -1,18 +1,17 @@
-//! Partition directories on real nodes. They are created on their owners, and moved to the trash
+//! Partition directories. They are created on their owners, and moved to the trash
 //! only when the topic's deletion is confirmed.
 
 use crate::common;
-use crate::common::{Dev, Process, eventually, get_json, metric, restart, stdout};
+use crate::common::{
+    Dev, Process, Testbed, disk, eventually, get_json, metric, restart, sleep, stdout, text,
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 fn names(dir: PathBuf) -> BTreeSet<String> {
-    let Ok(entries) = std::fs::read_dir(dir) else { return BTreeSet::new() };
-    let name = |e: std::io::Result<std::fs::DirEntry>| {
-        e.expect("the directory stays").file_name().into_string().expect("ASCII")
-    };
-    entries.map(name).collect()
+    let name = |path: PathBuf| text(path.strip_prefix(&dir).expect("an entry")).to_owned();
+    disk::list(&dir).into_iter().flatten().map(name).collect()
 }
 
 /// The copies that a node holds of a topic.
@@ -38,6 +37,7 @@ fn owners(topic: &Value) -> Vec<String> {
 
 #[test]
 fn partitions_are_spread_over_the_nodes_and_a_deleted_topic_goes_to_the_trash_of_each() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(3, &[]);
     let created = dev.json(&["topic", "create", "orders", "--partitions", "6", "--json"]);
     let placed = owners(&created);
@@ -83,15 +83,16 @@ fn partitions_are_spread_over_the_nodes_and_a_deleted_topic_goes_to_the_trash_of
 
 #[test]
 fn directories_with_a_foreign_or_missing_stamp_are_kept_and_listed() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(1, &[]);
     dev.json(&["topic", "create", "orders", "--json"]);
     let copy = eventually("its copy", || copies(dir.path(), 1, "orders").into_iter().next());
     let topics = dir.path().join("n1/data/topics");
-    std::fs::create_dir(topics.join("stranger")).expect("a directory");
-    std::fs::write(topics.join("stranger/records"), b"the only ones").expect("written");
+    disk::create_dir(topics.join("stranger")).expect("a directory");
+    disk::write(topics.join("stranger/records"), b"the only ones").expect("written");
     // A stamp copied from another directory never justifies deleting this one.
-    std::fs::create_dir(topics.join("twin")).expect("a directory");
-    std::fs::copy(topics.join(&copy).join("stamp"), topics.join("twin/stamp")).expect("copied");
+    disk::create_dir(topics.join("twin")).expect("a directory");
+    disk::copy(topics.join(&copy).join("stamp"), topics.join("twin/stamp")).expect("copied");
     dev.json(&["topic", "delete", "orders", "--json"]);
     eventually("the copy is let go", || copies(dir.path(), 1, "orders").is_empty().then_some(()));
     let data = eventually("they are listed", || {
@@ -102,9 +103,9 @@ fn directories_with_a_foreign_or_missing_stamp_are_kept_and_listed() {
     for place in ["stranger", "twin"] {
         let kept = listed.iter().find(|kept| kept["place"] == place).expect("it is listed");
         assert_eq!(kept["reason"], "bad-stamp", "{kept}");
-        assert!(topics.join(place).is_dir(), "{place} stays");
+        assert!(disk::is_dir(topics.join(place)), "{place} stays");
     }
-    assert!(topics.join("stranger/records").is_file());
+    assert_eq!(disk::read(topics.join("stranger/records")).expect("a file"), b"the only ones");
     let text = stdout(&dev.run(&["status"]));
     assert!(text.contains("n1 keeps stranger: its stamp cannot be used"), "{text}");
     assert_eq!(metric(dev.http, "holdfast_copies_quarantined"), 2);
@@ -113,6 +114,7 @@ fn directories_with_a_foreign_or_missing_stamp_are_kept_and_listed() {
 
 #[test]
 fn a_restarted_node_deletes_nothing_while_its_peers_are_down() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     // Take snapshots after the topics are created. The restarted store then lacks some later
     // entries.
@@ -132,7 +134,7 @@ fn a_restarted_node_deletes_nothing_while_its_peers_are_down() {
     let port = dev.http + 2;
     eventually("it is up", || (common::listens(port)).then_some(()));
     for _ in 0..20 {
-        std::thread::sleep(std::time::Duration::from_millis(100));
+        sleep(std::time::Duration::from_millis(100));
         assert_eq!(mine(3), 4, "nothing is destroyed without the others");
     }
     assert_eq!(metric(port, "holdfast_copies_total{event=\"trashed\"}"), 0);
@@ -151,6 +153,7 @@ fn a_restarted_node_deletes_nothing_while_its_peers_are_down() {
 
 #[test]
 fn another_nodes_partition_storage_is_rejected_unchanged() {
+    let _testbed = Testbed::start();
     let (dir, dev) = Dev::temporary(2, &[]);
     dev.json(&["topic", "create", "orders", "--partitions", "2", "--json"]);
     eventually("copies", || {
@@ -160,8 +163,8 @@ fn another_nodes_partition_storage_is_rejected_unchanged() {
     dev.stop();
     // The volume of n2 is mounted on n1.
     let (one, two) = (dir.path().join("n1/data"), dir.path().join("n2/data"));
-    std::fs::rename(&one, dir.path().join("aside")).expect("moved");
-    std::fs::rename(&two, &one).expect("moved");
+    disk::move_dir(&one, dir.path().join("aside")).expect("moved");
+    disk::move_dir(&two, &one).expect("moved");
     let before = copies(dir.path(), 1, "orders");
     let mut command = common::binary();
     command.arg("serve").arg("--config").arg(dir.path().join("n1.toml"));

@@ -1,14 +1,18 @@
 //! What the Helm chart relies on: readiness as a voter, safe stops, local access and token rotation.
 
-use crate::common::{Cluster, binary, done, eventually, holdfast, http, stderr, wait_for_owner};
-use crate::streams::said;
+use crate::common::streams::said;
+use crate::common::{
+    Cluster, Testbed, binary, disk, done, eventually, holdfast, http, stderr, wait_for_owner,
+};
 use std::fs;
 use std::process::Output;
 
 /// Runs a command as `kubectl exec` does: with the node's data directory, and without a login.
 fn exec(trio: &Cluster, node: u16, words: &str) -> Output {
     let mut command = binary();
-    command.args(words.split(' ')).current_dir(&trio.dir).env("XDG_CONFIG_HOME", &trio.dir);
+    let in_dir =
+        |word: &str| if word.ends_with(".image") { trio.dir.join(word) } else { word.into() };
+    command.args(words.split(' ').map(in_dir)).env("XDG_CONFIG_HOME", &trio.dir);
     command.env("HOLDFAST_DATA_DIR", trio.data(node)).output().expect("it runs")
 }
 
@@ -21,6 +25,7 @@ fn wait_for_probe(port: u16, status: u16, text: &str) {
 
 #[test]
 fn the_voter_probe_needs_a_vote_in_every_group() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
@@ -31,7 +36,7 @@ fn the_voter_probe_needs_a_vote_in_every_group() {
     trio.cluster(0, &["promote", "n4"]);
     wait_for_probe(trio.port + 3, 200, "ready");
     trio.stop(3);
-    fs::write(trio.data(3).join("groups/1000/identity"), "?").expect("written");
+    disk::write(trio.data(3).join("groups/1000/identity"), "?").expect("written");
     trio.start_seeded(3, &[]);
     trio.ready(3);
     wait_for_probe(trio.port + 3, 503, "group 1000");
@@ -39,6 +44,7 @@ fn the_voter_probe_needs_a_vote_in_every_group() {
 
 #[test]
 fn a_member_cannot_stop_while_another_is_down() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let expect = |trio: &Cluster, name, code| {
@@ -58,6 +64,7 @@ fn a_member_cannot_stop_while_another_is_down() {
 
 #[test]
 fn leave_with_drain_moves_the_partitions_first_and_can_be_repeated() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.must(&["topic", "create", "orders", "--partitions", "3", "--timeout", "60"]);
@@ -74,6 +81,7 @@ fn leave_with_drain_moves_the_partitions_first_and_can_be_repeated() {
 
 #[test]
 fn the_data_directory_gives_access_without_a_quorum_even_after_a_restart() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
@@ -101,6 +109,7 @@ fn the_data_directory_gives_access_without_a_quorum_even_after_a_restart() {
 
 #[test]
 fn the_peer_token_rotates_node_by_node() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (file, [old, new]) = (dir.path().join("token"), ["a", "b"].map(|it| it.repeat(32)));
     let flags = ["--peer-token-file", file.to_str().expect("UTF-8")];

@@ -1,6 +1,6 @@
 //! Reading and deleting the keys of a prefix.
 
-use crate::common::{Dev, done, holdfast, http, http_json, stdout};
+use crate::common::{Dev, Testbed, done, holdfast, http, http_json, stdout};
 use crate::logins::{secured, token};
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ fn fill(port: u16, count: usize) {
 
 #[test]
 fn the_values_of_a_prefix_are_read_in_bounded_pages() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     fill(dev.http, 1001);
     let large = vec![b'x'; 64 << 10];
@@ -43,25 +44,28 @@ fn the_values_of_a_prefix_are_read_in_bounded_pages() {
     dev.stop();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn paging_skips_no_key_that_is_not_text() {
-    let (_dir, dev) = Dev::temporary(1, &[]);
-    let client = holdfast_client::Client::new([dev.url(0)]).expect("an endpoint");
-    // These values fill more than one page.
-    for byte in 0x80..0xd0 {
-        client.put(vec![b'k', byte], vec![b'x'; 64 << 10]).await.expect("stored");
-    }
-    let text = done(&dev.run(&["kv", "list", "k"]));
-    assert_eq!(text.lines().skip(1).count(), 80);
-    let text = done(&dev.run(&["kv", "get", "--prefix", "k"]));
-    let keys: Vec<_> = text.lines().filter_map(|line| line.split('\t').next()).collect();
-    assert_eq!(keys, (0x80..0xd0).map(|byte| format!("k\\x{byte:x}")).collect::<Vec<_>>());
-    assert_eq!(dev.json(&["kv", "delete", "--prefix", "k", "--json"])["deleted"], 80);
-    dev.stop();
+#[test]
+fn paging_skips_no_key_that_is_not_text() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(1, &[]);
+        let client = holdfast_client::Client::new([dev.url(0)]).expect("an endpoint");
+        // These values fill more than one page.
+        for byte in 0x80..0xd0 {
+            client.put(vec![b'k', byte], vec![b'x'; 64 << 10]).await.expect("stored");
+        }
+        let text = done(&dev.run(&["kv", "list", "k"]));
+        assert_eq!(text.lines().skip(1).count(), 80);
+        let text = done(&dev.run(&["kv", "get", "--prefix", "k"]));
+        let keys: Vec<_> = text.lines().filter_map(|line| line.split('\t').next()).collect();
+        assert_eq!(keys, (0x80..0xd0).map(|byte| format!("k\\x{byte:x}")).collect::<Vec<_>>());
+        assert_eq!(dev.json(&["kv", "delete", "--prefix", "k", "--json"])["deleted"], 80);
+        dev.stop();
+    });
 }
 
 #[test]
 fn a_prefix_is_deleted_in_batches_and_a_retry_deletes_nothing_more() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     fill(dev.http, 300);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/app", b"kept").0, 200);
@@ -85,6 +89,7 @@ fn a_prefix_is_deleted_in_batches_and_a_retry_deletes_nothing_more() {
 
 #[test]
 fn a_node_without_a_quorum_does_not_report_a_prefix_as_deleted() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     dev.kill_all_but(0);
     // Its own replica has no such key.
@@ -94,6 +99,7 @@ fn a_node_without_a_quorum_does_not_report_a_prefix_as_deleted() {
 
 #[test]
 fn prefix_operations_need_the_whole_range_and_skip_reserved_keys() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let dev = secured(dir.path());
     let admin = token(dir.path(), "alice", &[]);
@@ -142,6 +148,7 @@ fn prefix_operations_need_the_whole_range_and_skip_reserved_keys() {
 
 #[test]
 fn a_sign_is_not_a_hexadecimal_digit() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     for (method, path, body) in [
         ("POST", "/v1/txn", r#"{"then": [{"put": {"key": "k", "value_hex": "+f+1"}}]}"#),

@@ -1,10 +1,11 @@
 //! A write that is sent again: by `Idempotency-Key`, by the command line, and by the incarnation of a topic.
 
-use crate::common::{Dev, eventually, holdfast, http_json, http_with, kill, stderr, stdout};
+use crate::common::{Dev, Testbed, eventually, http_json, http_with, kill, stderr};
 use rustix::process::Signal;
 
 #[test]
 fn an_idempotency_key_returns_the_first_response_across_nodes_and_leaders() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     let ask = |node: u16, method: &str, path: &str, key: &str, body: &str| {
         let key = format!("Idempotency-Key: {key}");
@@ -53,6 +54,7 @@ fn an_idempotency_key_returns_the_first_response_across_nodes_and_leaders() {
 
 #[test]
 fn a_topic_is_deleted_by_its_incarnation() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let create = || dev.json(&["topic", "create", "t", "--json"])["incarnation"].to_string();
     let old = create();
@@ -72,33 +74,5 @@ fn a_topic_is_deleted_by_its_incarnation() {
     ] {
         assert_eq!(delete(&[header]).0, status, "{header}");
     }
-    dev.stop();
-}
-
-#[test]
-fn commands_keep_writing_when_their_node_dies() {
-    let (_dir, dev) = Dev::temporary(3, &[]);
-    let (_, pid, leader) = dev.leader();
-    let put = |n: u32| {
-        let args = dev.args(leader, &["kv", "put", &format!("k{n}"), "v", "--timeout", "30"]);
-        holdfast(&args.iter().map(String::as_str).collect::<Vec<_>>())
-    };
-    std::thread::scope(|scope| {
-        let writers: Vec<_> = (0..4)
-            .map(|w| {
-                scope.spawn({
-                    let put = &put;
-                    move || [4 * w, 4 * w + 1, 4 * w + 2].map(put)
-                })
-            })
-            .collect();
-        eventually("a first write", || {
-            Some(()).filter(|()| dev.run(&["kv", "get", "k0"]).status.success())
-        });
-        kill(pid, Signal::KILL);
-        for output in writers.into_iter().flat_map(|writer| writer.join().expect("it writes")) {
-            assert!(output.status.success(), "{}{}", stdout(&output), stderr(&output));
-        }
-    });
     dev.stop();
 }

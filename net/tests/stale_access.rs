@@ -1,14 +1,16 @@
 //! Access control on replicas that have missed changes: new nodes, restarted nodes and paused nodes.
 
 use crate::common::{
-    Cluster, binary, eventually, holdfast, http, http_with, kill, listens, patient_options, stderr,
+    Cluster, InFlight, PATIENCE, Testbed, address, binary, block_on, disk, eventually, holdfast,
+    http, http_with, kill, listens, patient_options, sleep, stderr,
 };
+use bytes::Bytes;
 use holdfast_client::{Client, Error, Level};
+use holdfast_env as env;
+use holdfast_net::client::once;
+use hyper::Method;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ const TOO_OLD: Duration = Duration::from_millis(3200);
 
 /// The `Authorization` header of the owner of a data directory. It is valid on that node only.
 pub(crate) fn owner(data: &Path) -> String {
-    let note = eventually("access.json is written", || fs::read(data.join("access.json")).ok());
+    let note = eventually("access.json is written", || disk::read(data.join("access.json")).ok());
     let note: Value = serde_json::from_slice(&note).expect("JSON");
     bearer(note["secret"].as_str().expect("a secret"))
 }
@@ -44,25 +46,11 @@ pub(crate) fn user(port: u16, by: &str, name: &str, body: &str) -> String {
 
 pub(crate) const ADMIN: &str = r#"{"administrator":true}"#;
 
-/// A request that was sent, and whose response has not been read yet.
-struct InFlight(TcpStream);
+fn send(port: u16, by: Option<&str>, method: &str, path: &str, body: &str) -> InFlight {
+    InFlight::send(port, method, path, by.as_slice(), body.as_bytes())
+}
 
 impl InFlight {
-    fn send(port: u16, by: Option<&str>, method: &str, path: &str, body: &str) -> Self {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-        let by = by.map(|header| format!("{header}\r\n")).unwrap_or_default();
-        let head = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{by}");
-        write!(stream, "{head}content-length: {}\r\n\r\n{body}", body.len()).expect("sent");
-        Self(stream)
-    }
-
-    fn status(mut self) -> u16 {
-        let mut response = Vec::new();
-        self.0.read_to_end(&mut response).expect("a response");
-        let response = String::from_utf8_lossy(&response);
-        response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
-    }
-
     #[track_caller]
     fn assert_rejected(self) {
         let status = self.status();
@@ -116,37 +104,43 @@ fn assert_absent(trio: &Cluster, by: &str, key: &str) {
 
 #[test]
 fn a_replacement_node_never_serves_an_anonymous_caller() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let (alice, port) = (secure(&trio), trio.port + 2);
     n3_follows(&trio, &alice);
     trio.kill(2);
     let old = dir.path().join("old");
-    fs::rename(trio.data(2), &old).expect("moved");
-    fs::create_dir(trio.data(2)).expect("created");
-    fs::rename(old.join("data"), trio.data(2).join("data")).expect("moved");
+    disk::move_dir(trio.data(2), &old).expect("moved");
+    disk::create_dir(trio.data(2)).expect("created");
+    disk::move_dir(old.join("data"), trio.data(2).join("data")).expect("moved");
     trio.start(2, binary(), &[]);
     eventually("n3 listens", || listens(port).then_some(()));
-    std::thread::scope(|threads| {
-        for (method, path) in [("PUT", "/v1/kv/anonymous"), ("GET", "/v1/export")] {
-            threads.spawn(move || {
-                let status = eventually("n3 decides", || {
-                    Some(InFlight::send(port, None, method, path, "").status())
-                        .filter(|status| *status != 503)
-                });
-                assert_eq!(status, 401, "{method} {path}");
-            });
-        }
-        eventually("n3 is replaced", || {
-            let replaced = http_with(trio.port, "POST", "/v1/members/n3/replace", &[&alice], b"");
-            (replaced.0 == 200).then_some(())
+    // These callers retry throughout the replacement.
+    let callers =
+        [(Method::PUT, "/v1/kv/anonymous"), (Method::GET, "/v1/export")].map(|(method, path)| {
+            env::spawn(async move {
+                loop {
+                    let answer =
+                        once(&address(port), method.clone(), path, Bytes::new(), PATIENCE).await;
+                    match answer.expect("a response").status.as_u16() {
+                        503 => env::sleep(Duration::from_millis(5)).await,
+                        status => break assert_eq!(status, 401, "{method} {path}"),
+                    }
+                }
+            })
         });
+    eventually("n3 is replaced", || {
+        let replaced = http_with(trio.port, "POST", "/v1/members/n3/replace", &[&alice], b"");
+        (replaced.0 == 200).then_some(())
     });
+    block_on(env::timeout(PATIENCE, env::join_all(callers.into()))).expect("n3 decides");
     assert_absent(&trio, &alice, "anonymous");
 }
 
 #[test]
 fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let alice = secure(&trio);
@@ -163,6 +157,7 @@ fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
 
 #[test]
 fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_restart() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     trio.stop(2);
@@ -174,7 +169,7 @@ fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_
         ("GET", "/v1/export?timeout_ms=60000"),
         ("GET", "/v1/kv?max_age_ms=1&timeout_ms=60000"),
     ];
-    let requests = requests.map(|(method, path)| InFlight::send(port, None, method, path, ""));
+    let requests = requests.map(|(method, path)| send(port, None, method, path, ""));
     restart_the_others(&mut trio);
     requests.into_iter().for_each(InFlight::assert_rejected);
     assert_absent(&trio, &alice, "anonymous");
@@ -182,6 +177,7 @@ fn a_node_that_missed_the_first_administrator_rejects_anonymous_callers_after_a_
 
 #[test]
 fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let alice = secure(&trio);
@@ -191,16 +187,15 @@ fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
     done(trio.port, &alice, "DELETE", "/v1/users/bob", "");
     let port = restart_n3_alone(&mut trio);
     assert_eq!(http_with(port, "GET", "/v1/users", &[&bearer(&bob)], b"").0, 503);
-    let runtime = tokio::runtime::Runtime::new().expect("threads");
     let by_binary = {
         let bob = bob.clone();
-        runtime.spawn(async move { client(port, &bob).put("binary", "x").await })
+        env::spawn(async move { client(port, &bob).put("binary", "x").await })
     };
     let path = "/v1/kv/http?timeout_ms=60000";
-    let by_http = InFlight::send(port, Some(&bearer(&bob)), "PUT", path, "x");
+    let by_http = send(port, Some(&bearer(&bob)), "PUT", path, "x");
     restart_the_others(&mut trio);
     by_http.assert_rejected();
-    let written = runtime.block_on(by_binary).expect("no panic");
+    let written = block_on(by_binary).expect("no panic");
     assert!(matches!(&written, Err(Error::Refused { code, .. }) if code == "unauthorized"));
     assert_absent(&trio, &alice, "http");
     assert_absent(&trio, &alice, "binary");
@@ -217,6 +212,7 @@ fn while_n3_is_paused<T>(trio: &Cluster, by: &str, meanwhile: impl FnOnce() -> T
 
 #[test]
 fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
     let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
@@ -228,10 +224,10 @@ fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
             let new = bearer(&user(n1, &alice, &format!("new{round}"), ADMIN));
             let topic = format!(r#"{{"name":"t{round}","partitions":1,"owner":"new{round}"}}"#);
             [
-                InFlight::send(n3, Some(&alice), "PUT", "/v1/users/bob/roles", "{}"),
-                InFlight::send(n3, Some(&alice), "DELETE", &format!("/v1/users/gone{round}"), ""),
-                InFlight::send(n3, Some(&alice), "POST", "/v1/topics", &topic),
-                InFlight::send(n3, Some(&new), "GET", "/v1/kv", ""),
+                send(n3, Some(&alice), "PUT", "/v1/users/bob/roles", "{}"),
+                send(n3, Some(&alice), "DELETE", &format!("/v1/users/gone{round}"), ""),
+                send(n3, Some(&alice), "POST", "/v1/topics", &topic),
+                send(n3, Some(&new), "GET", "/v1/kv", ""),
             ]
         });
         let statuses = requests.map(InFlight::status);
@@ -245,6 +241,7 @@ fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
 
 #[test]
 fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
     let (alice, n1, n3) = (secure(&trio), trio.port, trio.port + 2);
@@ -254,13 +251,13 @@ fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
         let requests = while_n3_is_paused(&trio, &alice, || {
             done(n1, &alice, "PUT", &roles, "{}");
             let mut requests = vec![
-                InFlight::send(n3, Some(&bob), "PUT", &roles, ADMIN),
-                InFlight::send(n3, Some(&bob), "GET", "/v1/kv?level=linearizable", ""),
-                InFlight::send(n3, Some(&bob), "GET", "/v1/export", ""),
+                send(n3, Some(&bob), "PUT", &roles, ADMIN),
+                send(n3, Some(&bob), "GET", "/v1/kv?level=linearizable", ""),
+                send(n3, Some(&bob), "GET", "/v1/export", ""),
             ];
             if round == 0 {
-                std::thread::sleep(TOO_OLD);
-                requests.push(InFlight::send(n3, Some(&bob), "PUT", "/v1/kv/late", "x"));
+                sleep(TOO_OLD);
+                requests.push(send(n3, Some(&bob), "PUT", "/v1/kv/late", "x"));
             }
             requests
         });
@@ -271,6 +268,7 @@ fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
 
 #[test]
 fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let (alice, port) = (secure(&trio), trio.port + 2);
@@ -278,12 +276,11 @@ fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
     done(trio.port, &alice, "PUT", "/v1/kv/a", "1");
     n3_follows(&trio, &alice);
     (0..2).for_each(|node| trio.kill(node));
-    std::thread::sleep(TOO_OLD);
+    sleep(TOO_OLD);
     for path in ["/v1/kv/a", "/v1/kv/a?max_age_ms=3600000", "/v1/export?level=local", "/v1/users"] {
         assert_eq!(http_with(port, "GET", path, &[&alice], b"").0, 200, "{path}");
     }
-    let runtime = tokio::runtime::Runtime::new().expect("threads");
-    let read = runtime.block_on(async { client(port, &bob).get("a", Level::Local).await });
+    let read = block_on(async { client(port, &bob).get("a", Level::Local).await });
     assert!(read.expect("served").is_some());
     assert_eq!(http(port, "GET", "/v1/kv/a", b"").0, 401);
     assert_eq!(http_with(port, "GET", "/v1/kv/a", &[&bearer("hf_0")], b"").0, 503);
@@ -293,6 +290,7 @@ fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
 
 #[test]
 fn a_node_without_a_cluster_tells_its_owner_which_members_are_missing() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::over(dir.path());
     trio.start(0, binary(), &["--cluster-state", "new"]);

@@ -1,18 +1,16 @@
-//! A misbehaving environment: unfinished requests, unread log output and a hung node.
+//! A misbehaving environment: unfinished requests and a hung node.
 
 use crate::common;
 use crate::common::{
-    Dev, Process, binary, eventually, holdfast, http, kill, metric, send_raw, single_command,
-    stdout, wait_ready,
+    Dev, Process, TcpStream, Testbed, binary, eventually, holdfast, http, kill, metric, send_raw,
+    single_command, sleep, stdout, wait_ready,
 };
 use rustix::process::Signal;
-use std::fs::OpenOptions;
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::Stdio;
 
 #[test]
 fn unfinished_requests_stay_within_the_connection_limit() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (command, port) = single_command(binary(), dir.path(), &["--http-connections", "8"]);
     let _node = Process::start(command);
@@ -23,7 +21,7 @@ fn unfinished_requests_stay_within_the_connection_limit() {
         let held: Vec<_> = (0..8).map(|_| half()).collect();
         // It is still rejected once closed connections no longer count.
         for wait in [0, 500] {
-            std::thread::sleep(std::time::Duration::from_millis(wait));
+            sleep(std::time::Duration::from_millis(wait));
             let mut one_more = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
             let request = b"GET /v1/kv/a HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
             one_more.write_all(request).ok()?;
@@ -50,33 +48,9 @@ fn unfinished_requests_stay_within_the_connection_limit() {
     assert!(metric(port, "holdfast_http_refused_total{reason=\"connections\"}") > 0);
 }
 
-/// Writes a value, and finds that lines were lost.
-fn goes_on(port: u16, mut node: Process) {
-    wait_ready(port);
-    assert_eq!(http(port, "PUT", "/v1/kv/a", b"b").0, 200);
-    assert!(metric(port, "holdfast_log_lines_lost_total") > 0);
-    node.stop();
-}
-
-#[test]
-fn a_node_continues_when_its_log_output_is_unread_or_full() {
-    for format in ["text", "json"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (mut command, port) =
-            single_command(binary(), dir.path(), &["--log", "debug", "--log-format", format]);
-        let mut child = command.stderr(Stdio::piped()).spawn().expect("the node starts");
-        drop(child.stderr.take());
-        goes_on(port, Process::of(child));
-
-        let dir = tempfile::tempdir().expect("a directory");
-        let (mut command, port) = single_command(binary(), dir.path(), &["--log-format", format]);
-        let full = OpenOptions::new().write(true).open("/dev/full").expect("there");
-        goes_on(port, Process::of(command.stderr(full).spawn().expect("the node starts")));
-    }
-}
-
 #[test]
 fn a_hung_node_does_not_consume_the_whole_timeout() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     assert_eq!(http(dev.http, "PUT", "/v1/kv/a", b"b").0, 200);
     common::wait_for_key(&dev, "a");

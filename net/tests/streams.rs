@@ -1,37 +1,16 @@
-//! Event streams on real processes.
+//! Event streams.
 
-use crate::common::{
-    Cluster, Dev, binary, call_json, eventually, holdfast, http_with, listens, stderr, stdout,
-};
+use crate::common::streams::{call, group, run, said};
+use crate::common::{Cluster, Dev, Testbed, binary, disk, eventually, http_with, listens, stderr};
 use serde_json::{Value, json};
-use std::process::Output;
-
-fn call(port: u16, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    call_json(port, method, &format!("/v1/streams{path}"), body)
-}
 
 fn events(values: &[&str]) -> Value {
     json!({ "events": values.iter().map(|value| json!({ "value": value })).collect::<Vec<_>>() })
 }
 
-/// Runs `holdfast stream` with these words.
-fn run(trio: &Cluster, words: &str) -> Output {
-    let words: Vec<_> = ["stream"].into_iter().chain(words.split(' ')).collect();
-    trio.run(&[&words[..], &["--timeout", "60"]].concat())
-}
-
-pub(crate) fn said(trio: &Cluster, words: &str) -> String {
-    let output = run(trio, words);
-    assert!(output.status.success(), "{words}: {}", stderr(&output));
-    stdout(&output)
-}
-
-pub(crate) fn group(trio: &Cluster, node: u16) -> Option<Value> {
-    Some(trio.local_status(node)?["groups"].get(0)?.clone())
-}
-
 #[test]
 fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let small = ["--snapshot-entries", "8", "--kept-entries", "8", "--segment-bytes", "65536"];
     let mut trio = Cluster::of_three(dir.path(), &small);
@@ -71,40 +50,8 @@ fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
 }
 
 #[test]
-fn retention_reaches_every_replica_and_readers_see_the_missed_count() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::of_three(dir.path(), &[]);
-    said(&trio, "create clicks --retention-size 2");
-    said(&trio, "ack clicks slow 0");
-    said(&trio, "append clicks a b c d");
-    let read = run(&trio, "read clicks --consumer slow");
-    assert_eq!(stdout(&read), "c\nd\n");
-    assert!(stderr(&read).contains("removed 2 events"), "{}", stderr(&read));
-    // No more events are appended.
-    said(&trio, "alter clicks --retention 500ms");
-    for port in trio.port..trio.port + 3 {
-        eventually("they are gone", || {
-            let (_, stream) = call(port, "GET", "/clicks?level=local", &Value::Null);
-            (stream["events"] == 0 && stream["consumers"][0]["missed"] == 4).then_some(())
-        });
-    }
-    said(&trio, "alter clicks --retention forever");
-    let port = trio.port;
-    let path = "/clicks/events?after=4&wait_ms=50000";
-    let waits = std::thread::spawn(move || call(port, "GET", path, &Value::Null));
-    said(&trio, "append clicks e");
-    let (_, page) = waits.join().expect("it was answered");
-    assert_eq!((&page["events"][0]["value"], &page["through"]), (&json!("e"), &json!(5)), "{page}");
-    (1..3).for_each(|node| trio.kill(node));
-    eventually("it has no quorum", || (group(&trio, 0)?["healthy"] == false).then_some(()));
-    assert_eq!(call(port, "GET", "/clicks/events?level=local", &Value::Null).0, 200);
-    let dir = |below: &str| trio.data(1).join(below).to_str().expect("UTF-8").to_owned();
-    assert!(stderr(&holdfast(&["log", "verify", &dir("")])).contains("groups/1000 has a log"));
-    assert_eq!(holdfast(&["explain-restart", &dir("groups/1000")]).status.code(), Some(2));
-}
-
-#[test]
 fn streams_wait_for_the_last_older_member() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1019"]);
     eventually("it is named", || {
@@ -118,6 +65,7 @@ fn streams_wait_for_the_last_older_member() {
 
 #[test]
 fn acknowledged_events_are_deleted_once_every_member_supports_that() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1023"]);
     said(&trio, "create jobs");
@@ -143,6 +91,7 @@ fn acknowledged_events_are_deleted_once_every_member_supports_that() {
 
 #[test]
 fn invalid_requests_are_rejected_and_min_ack_is_enforced() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let call = |method: &str, path: &str, body: &Value| call(dev.http, method, path, body);
     assert_eq!(call("POST", "/s/events", &events(&["a"])).1["code"], "stream_not_found");
@@ -179,6 +128,7 @@ fn invalid_requests_are_rejected_and_min_ack_is_enforced() {
 
 #[test]
 fn streams_stay_available_while_three_nodes_shrink_to_one() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create orders");
@@ -193,6 +143,7 @@ fn streams_stay_available_while_three_nodes_shrink_to_one() {
 
 #[test]
 fn a_broken_streams_group_is_reported_and_can_be_abandoned() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
     let created = |trio: &Cluster| {
@@ -206,7 +157,7 @@ fn a_broken_streams_group_is_reported_and_can_be_abandoned() {
     assert!(stderr(&run(&trio, "abandon --group 1000")).contains("has a majority"));
     trio.stop_all();
     for node in 0..3 {
-        std::fs::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
+        disk::write(trio.data(node).join("groups/1000/identity"), "?").expect("written");
     }
     trio.start_all();
     eventually("it is told", || {
@@ -215,6 +166,6 @@ fn a_broken_streams_group_is_reported_and_can_be_abandoned() {
     let abandon = || call(trio.port, "DELETE", "?group=1000&timeout_ms=20000", &Value::Null);
     eventually("they are given up", || Some(abandon()).filter(|it| [200, 409].contains(&it.0)));
     assert!(created(&trio) > first, "a reader of the old one is not taken in");
-    assert!(trio.data(0).join("groups/1000/log").is_dir(), "nothing is removed");
+    assert!(disk::is_dir(trio.data(0).join("groups/1000/log")), "nothing is removed");
     trio.stop_all();
 }

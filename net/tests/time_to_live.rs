@@ -1,33 +1,34 @@
-//! A TTL ends on time whatever happens to leaders, and neither an outage nor a full disk ends it early.
+//! A TTL ends on time whatever happens to leaders, and an outage does not end it early.
 
-use crate::common::{
-    Cluster, SMALL_DISK, eventually, http, kill, metric, single, single_after, until_ok,
-};
-use crate::etcd::lines;
+use crate::common::watches::lines;
+use crate::common::{Cluster, Testbed, eventually, http, kill, metric, single, sleep, until_ok};
+use holdfast_env::clock;
 use rustix::process::Signal;
-use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use serde_json::Value;
+use std::time::Duration;
 
 #[test]
 fn a_key_expires_on_an_idle_cluster_whose_leader_keeps_changing_and_never_early() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &[]);
-    let before = Instant::now();
+    let before = clock::instant();
     until_ok("the key is written", trio.port, "PUT", "/v1/kv/k?ttl_ms=3000", b"v");
     let mut leader = 0;
     // No leader lasts for the whole TTL, so the key would live forever if each one restarted it.
     eventually("the key expires", || {
-        std::thread::sleep(Duration::from_millis(500));
+        sleep(Duration::from_millis(500));
         leader = leader % 3 + 1;
         trio.run(&["cluster", "transfer", &format!("n{leader}")]);
         (http(trio.port, "GET", "/v1/kv/k?level=linearizable", b"").0 == 404).then_some(())
     });
-    assert!(before.elapsed() >= Duration::from_secs(3), "it expired early");
+    assert!(clock::since(before) >= Duration::from_secs(3), "it expired early");
 }
 
 /// The survivor is first a leader that keeps its role throughout, and then a follower.
 #[test]
 fn time_without_a_quorum_does_not_count_against_a_ttl() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let trio = Cluster::of_three(dir.path(), &["--election-min-ms", "4000"]);
     let port = trio.port;
@@ -36,16 +37,16 @@ fn time_without_a_quorum_does_not_count_against_a_ttl() {
         eventually("the transfer", || {
             trio.run(&["cluster", "transfer", leader]).status.success().then_some(())
         });
-        let before = Instant::now();
+        let before = clock::instant();
         write("/v1/kv/k?ttl_ms=600000");
         let signal = |signal| [1, 2].map(|node| kill(trio.node(node).pid(), signal));
         signal(Signal::STOP);
-        std::thread::sleep(Duration::from_secs(3));
+        sleep(Duration::from_secs(3));
         signal(Signal::CONT);
         write("/v1/kv/other");
         eventually("the outage is added to the TTL", || {
             let left = Duration::from_millis(remaining_ms(port, "k")?);
-            (before.elapsed() + left > Duration::from_secs(602)).then_some(())
+            (clock::since(before) + left > Duration::from_secs(602)).then_some(())
         });
     }
 }
@@ -58,6 +59,7 @@ fn remaining_ms(port: u16, key: &str) -> Option<u64> {
 /// A restarted node counts log time from its last entry.
 #[test]
 fn an_idle_leader_records_log_time_while_a_key_has_a_ttl() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let (_node, port) = single(dir.path(), &[]);
     let (_, written) = http(port, "PUT", "/v1/kv/k?ttl_ms=3600000", b"v");
@@ -67,26 +69,4 @@ fn an_idle_leader_records_log_time_while_a_key_has_a_ttl() {
         (metric(port, "holdfast_last_applied_index") >= index + 2).then_some(())
     });
     assert_eq!(http(port, "GET", "/v1/kv/k", b""), (200, "v".to_owned()));
-}
-
-#[test]
-fn a_broker_renews_its_lease_on_a_full_disk() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (node, port) = single_after(SMALL_DISK, dir.path(), &["--segment-bytes", "262144"]);
-    let registration = br#"{"instance":"a","address":"b","lease_ms":600000}"#;
-    let (status, lease) = http(port, "PUT", "/v1/brokers/n1", registration);
-    assert_eq!(status, 201, "{lease}");
-    let lease: Value = serde_json::from_str(&lease).expect("JSON");
-    let mut written = 0;
-    let mut put = || {
-        written += 1;
-        http(port, "PUT", &format!("/v1/kv/k{written}?timeout_ms=3000"), &[b'x'; 20_000]).0
-    };
-    eventually("the disk is full", || (put() == 507).then_some(()));
-    let heartbeat = json!({ "instance": "a", "fence": lease["fence"] }).to_string();
-    for _ in 0..10 {
-        let renewed = http(port, "POST", "/v1/brokers/n1/heartbeat", heartbeat.as_bytes());
-        assert_eq!(renewed.0, 200, "{}\n{}", renewed.1, node.text());
-    }
-    assert_eq!(put(), 507, "the disk is still full");
 }

@@ -1,7 +1,8 @@
 //! Watches deliver changes in order, without gaps or duplicates, despite node failures.
 
 use crate::common::{
-    Dev, Process, binary, eventually, http_with, kill, killed, restart, until_ok, wait_ready,
+    Dev, Process, Testbed, binary, eventually, http_with, kill, killed, restart, until_ok,
+    wait_ready,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -42,6 +43,7 @@ fn complete(watch: &Process, count: u32) {
 
 #[test]
 fn a_watcher_receives_every_change_exactly_once() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     put(&dev, 0);
     let all = watch(&dev, &[0, 1, 2], &["app/", "--from", "1"]);
@@ -69,6 +71,7 @@ fn a_watcher_receives_every_change_exactly_once() {
 
 #[test]
 fn changes_survive_a_restart_until_the_log_is_compacted() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     (0..3).for_each(|n| put(&dev, n));
     let lines = killed(&dev);
@@ -87,19 +90,19 @@ fn changes_survive_a_restart_until_the_log_is_compacted() {
 
 #[test]
 fn kv_watch_moves_past_a_hung_node_even_with_a_short_timeout() {
+    let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     let pid = dev.status()["members"][0]["pid"].as_u64().expect("a process id");
     let mut command = binary();
     command.args(dev.args(0, &["kv", "watch", "app/", "--json", "--from", "1", "--timeout", "9"]));
-    let mut before = Process::start(command);
+    let before = Process::start(command);
     put(&dev, 0);
     complete(&before, 1);
     kill(pid, Signal::STOP);
     let after = watch(&dev, &[0, 1, 2], &["app/", "--from", "1"]);
     until_ok("the others accept a write", dev.http + 1, "PUT", "/v1/kv/app/other", b"1");
     eventually("the watch reports the write or ends", || {
-        let has_ended = before.child.try_wait().expect("a child").is_some();
-        (has_ended || puts(&before).len() > 1).then_some(())
+        (before.has_ended() || puts(&before).len() > 1).then_some(())
     });
     after.wait_for_line("the write", |line| line.contains("app/other"));
     kill(pid, Signal::KILL);

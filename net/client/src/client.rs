@@ -13,8 +13,9 @@ use crate::tls::{Files, Tls};
 use bytes::Bytes;
 use holdfast_command::{Answer, Command, CreateTopic, Current, DeleteTopic};
 use holdfast_consensus::MemberId;
+use holdfast_env::{self as env, clock};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// The backoff before the third attempt of a call. It doubles up to [`BACKOFF_MAX`].
@@ -194,7 +195,7 @@ impl Client {
         for url in endpoints {
             client.0.add_endpoint(&url);
         }
-        tokio::spawn(discover_leaders(Arc::downgrade(&client.0), unconnected_leaders));
+        env::spawn(discover_leaders(Arc::downgrade(&client.0), unconnected_leaders));
         Ok(client)
     }
 
@@ -278,7 +279,7 @@ impl Client {
         partitions: u32,
         retention_ms: Option<u64>,
     ) -> Result<u64, Error> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = Duration::from_micros(clock::wall());
         let created_at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
         let name = name.to_owned();
         let command =
@@ -368,7 +369,7 @@ impl Client {
         };
         query.validate().map_err(|rule| Error::Invalid(rule.to_string()))?;
         let request = RequestBody::Read(level, query);
-        match self.call(to, &request, Instant::now() + self.timeout(), true).await?.0 {
+        match self.call(to, &request, clock::instant() + self.timeout(), true).await?.0 {
             ResponseBody::Found { applied, age_ms, found } => {
                 let age = age_ms.map(|age| Duration::from_millis(age.into()));
                 Ok(Reading { found, applied, age })
@@ -385,7 +386,7 @@ impl Client {
         };
         checked.map_err(|rule| Error::Invalid(rule.to_string()))?;
         let bytes = command.encode(None).map_err(|e| Error::Invalid(e.to_string()))?;
-        let written = self.write_bytes(bytes, Instant::now() + self.timeout(), false).await?;
+        let written = self.write_bytes(bytes, clock::instant() + self.timeout(), false).await?;
         Ok(written.0)
     }
 
@@ -423,10 +424,10 @@ impl Client {
         let mut changes = routes.watch();
         // The first retry is immediate.
         let (mut backoff, mut failed, mut in_doubt, mut last) = (Duration::ZERO, None, None, None);
-        while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+        while let Some(left) = deadline.checked_duration_since(clock::instant()) {
             let Some(link) = routes.pick(to, failed) else {
                 routes.request_reconnect();
-                match tokio::time::timeout(left, changes.changed()).await {
+                match env::timeout(left, changes.changed()).await {
                     Ok(Ok(())) => continue,
                     _ => break,
                 }
@@ -441,7 +442,7 @@ impl Client {
                 let was_leader = routes.is_leader(member);
                 routes.leader_changed(member).await;
                 if was_leader {
-                    tokio::time::sleep(HANDOVER_GRACE).await;
+                    env::sleep(HANDOVER_GRACE).await;
                 }
             };
             let response = tokio::select! {
@@ -471,7 +472,7 @@ impl Client {
             routes.request_reconnect();
             // Even a sleep of zero lasts until the timer's next millisecond.
             if !backoff.is_zero() {
-                tokio::time::sleep_until(deadline.min(Instant::now() + backoff).into()).await;
+                env::sleep_until(deadline.min(clock::instant() + backoff)).await;
             }
             backoff = (2 * backoff).clamp(BACKOFF_MIN, BACKOFF_MAX);
         }
@@ -521,7 +522,7 @@ impl Inner {
         endpoints.push(to.clone());
         let (position, name) = (endpoints.len() - 1, self.options.name.clone());
         let endpoint = Endpoint { position, to, name, token: self.token.clone() };
-        tokio::spawn(endpoint.run(Arc::downgrade(&self.routes)));
+        env::spawn(endpoint.run(Arc::downgrade(&self.routes)));
         true
     }
 }
@@ -534,7 +535,7 @@ async fn discover_leaders(client: Weak<Inner>, mut unconnected_leaders: watch::R
     while discovered < DISCOVERED_MAX && unconnected_leaders.changed().await.is_ok() {
         let leader = *unconnected_leaders.borrow_and_update();
         loop {
-            tokio::time::sleep(SETTLE_TIME).await;
+            env::sleep(SETTLE_TIME).await;
             let Some(client) = client.upgrade().map(Client) else { return };
             if client.0.routes.is_connected(leader)
                 || unconnected_leaders.has_changed().unwrap_or(true)

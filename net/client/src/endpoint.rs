@@ -2,9 +2,9 @@
 
 use crate::link::{Link, LinkError, Target};
 use crate::routes::Routes;
+use holdfast_env::{clock, sleep};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use std::time::Duration;
 
 /// The backoff after a failed connection. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -34,10 +34,10 @@ impl Endpoint {
     pub(crate) async fn run(self, routes: Weak<Routes>) {
         let (mut backoff, mut leave_backoff) = (BACKOFF_MIN, LEAVE_BACKOFF_MIN);
         loop {
-            let started = Instant::now();
+            let started = clock::instant();
             let ended = self.run_connection(&routes).await;
             let Some(routes) = routes.upgrade() else { return };
-            if started.elapsed() > STABLE_AFTER {
+            if clock::since(started) > STABLE_AFTER {
                 (backoff, leave_backoff) = (BACKOFF_MIN, LEAVE_BACKOFF_MIN);
             }
             // Subscribe before calls see the disconnect, so that no request to reconnect is missed.
@@ -55,6 +55,7 @@ impl Endpoint {
             }
             sleep(BACKOFF_MIN).await;
             tokio::select! {
+                biased;
                 () = sleep(leave_backoff) => {}
                 request = reconnect_requests.changed() => if request.is_err() { return },
             }

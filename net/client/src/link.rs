@@ -5,11 +5,12 @@ use crate::protocol::{
     FrameFault, GREETING_MAX, Greeting, Identity, NEWEST, Outgoing, Reply, Request, RequestBody,
     ResponseBody, TOKEN_FIELD, read_frame, replies,
 };
-use crate::stream::{ReadHalf, Stream, WriteHalf};
 use crate::tls::Tls;
 use bytes::BytesMut;
 use holdfast_consensus::wire::{FRAME_BODY_MAX, FrameError, FrameKind};
 use holdfast_consensus::{MemberId, Term};
+use holdfast_env::{self as env, Reader, Writer, clock, timeout, timeout_at};
+use holdfast_socket::transport::Transport;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,9 +19,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{timeout, timeout_at};
 
 /// The timeout for connecting, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -148,7 +147,7 @@ const SUSPECT_FOR_MS: u64 = 500;
 
 impl Link {
     fn age_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(clock::since(self.started).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// True if the node recently missed a deadline or was not ready.
@@ -175,8 +174,8 @@ impl Drop for Link {
 /// The I/O half of a connection, which one task runs.
 pub(crate) struct LinkDriver {
     shared: Arc<Shared>,
-    reader: BufReader<ReadHalf>,
-    writer: WriteHalf,
+    reader: BufReader<Reader>,
+    writer: Writer,
 }
 
 impl Link {
@@ -187,12 +186,7 @@ impl Link {
         token: Option<&str>,
     ) -> Result<(Self, LinkDriver), LinkError> {
         let handshake = async {
-            let stream = TcpStream::connect(&to.address).await?;
-            stream.set_nodelay(true)?;
-            let stream = match &to.tls {
-                Some(tls) => tls.connect(&to.host, stream).await?,
-                None => Stream::Plain(stream),
-            };
+            let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
             let (reader, mut writer) = stream.into_split();
             let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
             let hello = Greeting::Hello {
@@ -231,7 +225,7 @@ impl Link {
             wake_writer: Notify::new(),
             in_flight: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX)),
         });
-        let (started, suspect_at) = (Instant::now(), AtomicU64::new(0));
+        let (started, suspect_at) = (clock::instant(), AtomicU64::new(0));
         let link = Self { shared: Arc::clone(&shared), node, started, suspect_at };
         Ok((link, LinkDriver { shared, reader, writer }))
     }
@@ -250,15 +244,14 @@ impl Link {
         let in_flight = || Arc::clone(&self.shared.in_flight);
         let permit = match in_flight().try_acquire_many_owned(cost) {
             Ok(permit) => permit,
-            Err(_) => match timeout_at(deadline.into(), in_flight().acquire_many_owned(cost)).await
-            {
+            Err(_) => match timeout_at(deadline, in_flight().acquire_many_owned(cost)).await {
                 Ok(Ok(permit)) => permit,
                 _ => return Err(CallError::NotSent),
             },
         };
-        let within = deadline.saturating_duration_since(Instant::now());
+        let within = clock::until(deadline);
         let receiver = self.send(request, within, permit)?;
-        match timeout_at((deadline + grace(within)).into(), receiver).await {
+        match timeout_at(deadline + grace(within), receiver).await {
             Ok(response) => response.map_err(|_| CallError::NoResponse),
             Err(_) => {
                 self.mark_suspect();
@@ -309,9 +302,11 @@ impl LinkDriver {
     /// Reads and writes frames until the connection ends or the link is dropped. Calls `on_leader`
     /// for each leader hint.
     pub(crate) async fn run(mut self, on_leader: impl Fn(Term, MemberId)) -> Result<(), LinkError> {
+        // Responses that have arrived are delivered before a failed write ends the connection.
         tokio::select! {
-            end = write(&self.shared, &mut self.writer) => end,
+            biased;
             end = read(&self.shared, &mut self.reader, on_leader) => end,
+            end = write(&self.shared, &mut self.writer) => end,
             () = detect_silence(&self.shared) => Err(LinkError::Silent),
         }
     }
@@ -333,13 +328,13 @@ impl Drop for LinkDriver {
 async fn detect_silence(shared: &Shared) {
     let mut missed = 0;
     while missed < MISSED_HEARTBEATS_MAX {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        env::sleep(Duration::from_secs(1)).await;
         let received = shared.received.swap(false, Ordering::Relaxed);
         missed = if received || shared.lock().calls.is_empty() { 0 } else { missed + 1 };
     }
 }
 
-async fn write(shared: &Shared, to: &mut WriteHalf) -> Result<(), LinkError> {
+async fn write(shared: &Shared, to: &mut Writer) -> Result<(), LinkError> {
     let mut spare = BytesMut::new();
     loop {
         shared.wake_writer.notified().await;
@@ -347,7 +342,7 @@ async fn write(shared: &Shared, to: &mut WriteHalf) -> Result<(), LinkError> {
         // callers that the same frame woke. Otherwise each of their requests would cost a frame and
         // a system call.
         if shared.lock().woken > 1 {
-            tokio::task::yield_now().await;
+            env::yield_now().await;
         }
         loop {
             let Some(frames) = shared.take_frames(spare) else { return Ok(()) };
@@ -366,7 +361,7 @@ async fn write(shared: &Shared, to: &mut WriteHalf) -> Result<(), LinkError> {
 
 /// Records that bytes arrive, so that a large response on a slow network does not count as silence.
 struct ActivityReader<'a> {
-    from: &'a mut BufReader<ReadHalf>,
+    from: &'a mut BufReader<Reader>,
     shared: &'a Shared,
 }
 
@@ -387,7 +382,7 @@ impl AsyncRead for ActivityReader<'_> {
 
 async fn read(
     shared: &Shared,
-    from: &mut BufReader<ReadHalf>,
+    from: &mut BufReader<Reader>,
     on_leader: impl Fn(Term, MemberId),
 ) -> Result<(), LinkError> {
     loop {

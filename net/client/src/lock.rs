@@ -4,11 +4,11 @@ use crate::locking::{Attempt, Contender, POLL_EVERY, Purpose, TTL_MIN, Tenure, T
 use crate::routes::Route;
 use crate::transaction::random;
 use crate::{Client, Compare, Error, Level, Transacted, Transaction};
+use holdfast_env::{self as env, TaskSet, clock};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 /// Why a lock is no longer held.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,8 +44,9 @@ pub enum LockLost {
 ///
 /// let lock = client.lock("nightly-report", Duration::from_secs(10)).await?;
 /// tokio::select! {
-///     () = write_report(lock.fence()) => {}
+///     biased;
 ///     why = lock.lost() => return Err(why.into()),
+///     () = write_report(lock.fence()) => {}
 /// }
 /// lock.release().await?;
 /// # Ok(())
@@ -54,14 +55,14 @@ pub enum LockLost {
 pub struct Lock {
     state: Arc<(Contender<Connection>, Tenure)>,
     lost: watch::Receiver<Option<LockLost>>,
-    renewer: JoinHandle<()>,
+    renewer: TaskSet<()>,
 }
 
 impl Lock {
     fn start(contender: Contender<Connection>, tenure: Tenure) -> Self {
         let state = Arc::new((contender, tenure));
         let ((report, lost), shared) = (watch::channel(None), Arc::clone(&state));
-        let renewer = tokio::spawn(async move {
+        let renewer = TaskSet::of(async move {
             let (contender, tenure) = &*shared;
             report.send_replace(Some(contender.keep(tenure).await));
         });
@@ -100,15 +101,9 @@ impl Lock {
     ///
     /// # Errors
     /// [`Error`]. The lock then expires after its TTL.
-    pub async fn release(self) -> Result<(), Error> {
-        self.renewer.abort();
+    pub async fn release(mut self) -> Result<(), Error> {
+        self.renewer.cancel();
         self.state.0.release(&self.state.1).await
-    }
-}
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        self.renewer.abort();
     }
 }
 
@@ -138,7 +133,7 @@ impl Client {
                 // Polling with reads keeps waiters out of the log.
                 Attempt::Busy(_) => {
                     while self.get(contender.key.clone(), Level::Linearizable).await?.is_some() {
-                        tokio::time::sleep(POLL_EVERY).await;
+                        env::sleep(POLL_EVERY).await;
                     }
                 }
             }
@@ -167,8 +162,9 @@ impl Client {
                 "a lock needs a name and a TTL of at least {min_secs} s"
             )));
         }
-        let holder = format!("process {} ({:016x}{:016x})", std::process::id(), random(), random());
-        let connection = Connection { client: self.clone(), origin: Instant::now() };
+        let holder =
+            format!("process {} ({:016x}{:016x})", holdfast_env::process::id(), random(), random());
+        let connection = Connection { client: self.clone(), origin: clock::instant() };
         Ok(Contender::new(connection, name, holder.into(), ttl))
     }
 }
@@ -183,7 +179,7 @@ impl Transport for Connection {
     type Error = Error;
 
     fn now(&self) -> Duration {
-        self.origin.elapsed()
+        clock::since(self.origin)
     }
 
     async fn send(&self, transaction: Transaction, purpose: Purpose) -> Result<Transacted, Error> {

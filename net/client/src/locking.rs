@@ -10,10 +10,10 @@ use crate::lease::Step;
 use crate::transaction::{millis, renewal};
 use crate::{Compare, LockLost, Operation, Outcome, Transacted, Transaction};
 use bytes::Bytes;
+use holdfast_env::{self as env, TaskSet};
 use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::task::JoinSet;
 
 /// The shortest TTL of a lock. A leader election must fit into it.
 pub const TTL_MIN: Duration = Duration::from_secs(2);
@@ -132,7 +132,7 @@ impl<T: Transport> Contender<T> {
     /// Renews the lock until it is lost. A slow renewal is not cancelled. Another one is sent
     /// concurrently, and the first confirmation counts.
     pub async fn keep(&self, tenure: &Tenure) -> LockLost {
-        let (mut in_flight, mut attempt, mut last_error) = (JoinSet::new(), 0, None);
+        let (mut in_flight, mut attempt, mut last_error) = (TaskSet::default(), 0, None);
         loop {
             let now = self.transport.now();
             let step = tenure.lease().step(now);
@@ -148,14 +148,15 @@ impl<T: Transport> Contender<T> {
                 }
             };
             let finished = tokio::select! {
+                biased;
                 Some(finished) = in_flight.join_next() => finished,
-                () = tokio::time::sleep(wait) => continue,
+                () = env::sleep(wait) => continue,
             };
             let error = match finished {
                 Ok((sent, Ok(result))) if result.succeeded => {
                     tenure.lease().renewed(sent, self.transport.now());
                     // Dropping the set cancels the other attempts.
-                    (in_flight, attempt, last_error) = (JoinSet::new(), 0, None);
+                    (in_flight, attempt, last_error) = (TaskSet::default(), 0, None);
                     continue;
                 }
                 Ok((_, Ok(_))) => return LockLost::Removed,

@@ -4,10 +4,10 @@ use crate::Error;
 use crate::client::{Client, Written, rejected, stored_index};
 use bytes::Bytes;
 use holdfast_command::{Answer, Command, SessionRef};
+use holdfast_env::{clock, timeout_at};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::Semaphore;
-use tokio::time::timeout_at;
 
 /// Concurrent writes that each take effect exactly once.
 ///
@@ -90,8 +90,8 @@ impl Session {
 
     async fn write(&self, command: &Command) -> Result<Written, Error> {
         command.validate().map_err(|rule| Error::Invalid(rule.to_string()))?;
-        let deadline = Instant::now() + self.client.timeout();
-        let Ok(_permit) = timeout_at(deadline.into(), self.window.acquire()).await else {
+        let deadline = clock::instant() + self.client.timeout();
+        let Ok(_permit) = timeout_at(deadline, self.window.acquire()).await else {
             let message = "the session's window was full until the timeout".to_owned();
             return Err(Error::Refused { code: "busy".to_owned(), message });
         };

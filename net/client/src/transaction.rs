@@ -6,8 +6,8 @@ use crate::{Client, Compare, Error, Operation, Outcome, Transaction};
 use bytes::Bytes;
 use holdfast_command::transaction::IdempotencyTicket;
 use holdfast_command::{OnceAnswer, Ticket, TransactionAnswer};
-use std::hash::{BuildHasher, RandomState};
-use std::time::{Duration, Instant, SystemTime};
+use holdfast_env::clock;
+use std::time::Duration;
 
 /// The result of a [`Transaction`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,7 +122,7 @@ impl Client {
                 "a transaction has at most {max_kib} KiB; split it"
             )));
         }
-        let deadline = Instant::now() + self.timeout();
+        let deadline = clock::instant() + self.timeout();
         match self.call(to, &RequestBody::Write(bytes), deadline, true).await? {
             (ResponseBody::Written { index, answer }, in_doubt) => decode(index, &answer, in_doubt),
             (other, _) => Err(Error::Unknown(format!("unexpected response {other:?}"))),
@@ -165,8 +165,7 @@ pub(crate) fn millis(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// A unique number, not a secret. The operating system seeds `RandomState`; the process id and
-/// the time separate processes that were forked with the same seed.
+/// A unique number, not a secret. Like the standard library's hash maps, it panics if the system has no randomness.
 pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one((std::process::id(), SystemTime::now()))
+    clock::random_u64().expect("the system provides random numbers")
 }

@@ -24,9 +24,9 @@ pub use position::Position;
 use crate::{Client, Error};
 use bytes::Bytes;
 use follower::Follower;
+use holdfast_env::TaskSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub enum Update {
 pub struct Watch {
     updates: mpsc::Receiver<Update>,
     /// The task that reads from the nodes. It returns the error that ended the watch.
-    task: JoinSet<Error>,
+    task: TaskSet<Error>,
     failure: Option<Error>,
     position: Position,
     partial: bool,
@@ -115,8 +115,7 @@ impl Watch {
         let connection = follower.connect().await?;
         let (position, partial) = (connection.position, connection.partial);
         let (sender, updates) = mpsc::channel(1);
-        let mut task = JoinSet::new();
-        task.spawn(follower.run(connection, sender));
+        let task = TaskSet::of(follower.run(connection, sender));
         Ok(Self { updates, task, failure: None, position, partial })
     }
 

@@ -10,12 +10,14 @@ use holdfast_client::{Client, Error, Options, Session};
 use holdfast_command::Answer;
 use holdfast_command::command::{Envelope, kind};
 use holdfast_consensus::{ClusterId, MemberId, Term};
+use holdfast_env as env;
+use holdfast_env::Task;
+use holdfast_sim_node::testbed::Testbed;
+use holdfast_socket::transport::{Listener, Transport};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -24,7 +26,7 @@ type Slot = Option<(u64, u64)>;
 
 struct MockNode {
     me: Identity,
-    stream: TcpStream,
+    stream: Transport,
     received: VecDeque<Request>,
     registered: u64,
 }
@@ -36,7 +38,7 @@ impl MockNode {
         (Self::handshake(&listener, 1).await, client)
     }
 
-    async fn handshake(listener: &TcpListener, member: u64) -> Self {
+    async fn handshake(listener: &Listener, member: u64) -> Self {
         let me = Identity { cluster: ClusterId(1), epoch: 1, member: MemberId(member) };
         let (mut stream, _) = listener.accept().await.expect("it connects");
         read_frame(&mut stream, GREETING_MAX).await.expect("it greets");
@@ -58,7 +60,7 @@ impl MockNode {
                 self.received.pop_front()
             else {
                 let frame = read_frame(&mut self.stream, REQUESTS_BYTES);
-                let frame = tokio::time::timeout(TIMEOUT, frame).await.expect("a request arrives");
+                let frame = env::timeout(TIMEOUT, frame).await.expect("a request arrives");
                 self.received.extend(requests(frame.expect("a frame").1).expect("requests"));
                 continue;
             };
@@ -92,10 +94,10 @@ impl MockNode {
     }
 }
 
-type Call = JoinHandle<Result<u64, Error>>;
+type Call = Task<Result<u64, Error>>;
 
-async fn listen() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+async fn listen() -> (Listener, String) {
+    let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("its address"));
     (listener, url)
 }
@@ -114,68 +116,83 @@ fn unknown_outcome() -> ResponseBody {
 
 fn put(session: &Arc<Session>) -> Call {
     let session = Arc::clone(session);
-    tokio::spawn(async move { session.put("k", "v").await })
+    env::spawn(async move { session.put("k", "v").await })
 }
 
-#[tokio::test]
-async fn session_retries_unknown_outcome_with_same_sequence() {
-    let (mut node, session) = MockNode::with_session(4).await;
-    let call = put(&session);
-    assert_eq!(node.respond(unknown_outcome()).await, Some((1, 1)));
-    assert_eq!(node.respond(written(&Answer::KvStored)).await, Some((1, 1)));
-    assert!(matches!(node.outcome_of(call).await, Ok(7)));
+#[test]
+fn session_retries_unknown_outcome_with_same_sequence() {
+    Testbed::run(async {
+        let (mut node, session) = MockNode::with_session(4).await;
+        let call = put(&session);
+        assert_eq!(node.respond(unknown_outcome()).await, Some((1, 1)));
+        assert_eq!(node.respond(written(&Answer::KvStored)).await, Some((1, 1)));
+        assert!(matches!(node.outcome_of(call).await, Ok(7)));
+    });
 }
 
-#[tokio::test]
-async fn plain_write_with_unknown_outcome_is_not_retried() {
-    let (mut node, client) = MockNode::with_client().await;
-    let caller = client.clone();
-    let call = tokio::spawn(async move { caller.put("k", "v").await });
-    assert_eq!(node.respond(unknown_outcome()).await, None);
-    assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+#[test]
+fn plain_write_with_unknown_outcome_is_not_retried() {
+    Testbed::run(async {
+        let (mut node, client) = MockNode::with_client().await;
+        let caller = client.clone();
+        let call = env::spawn(async move { caller.put("k", "v").await });
+        assert_eq!(node.respond(unknown_outcome()).await, None);
+        assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+    });
 }
 
-#[tokio::test]
-async fn window_limits_writes_in_flight() {
-    let (mut node, session) = MockNode::with_session(2).await;
-    let first = put(&session);
-    node.respond(written(&Answer::KvStored)).await;
-    node.outcome_of(first).await.expect("stored");
-    let _calls = [put(&session), put(&session), put(&session)];
-    let ((_, one), (id, other)) = (node.write().await, node.write().await);
-    assert_eq!((one, other), (Some((1, 2)), Some((2, 1))));
-    node.send(id, written(&Answer::KvStored)).await;
-    assert_eq!((node.write().await.1, node.registered), (Some((2, 2)), 2));
+#[test]
+fn window_limits_writes_in_flight() {
+    Testbed::run(async {
+        let (mut node, session) = MockNode::with_session(2).await;
+        let first = put(&session);
+        node.respond(written(&Answer::KvStored)).await;
+        node.outcome_of(first).await.expect("stored");
+        let _calls = [put(&session), put(&session), put(&session)];
+        let ((_, one), (id, other)) = (node.write().await, node.write().await);
+        assert_eq!((one, other), (Some((1, 2)), Some((2, 1))));
+        node.send(id, written(&Answer::KvStored)).await;
+        assert_eq!((node.write().await.1, node.registered), (Some((2, 2)), 2));
+    });
 }
 
-#[tokio::test]
-async fn cancelled_write_does_not_reuse_its_sequence() {
-    let (mut node, session) = MockNode::with_session(1).await;
-    let call = put(&session);
-    assert_eq!(node.write().await.1, Some((1, 1)));
-    call.abort();
-    let _next = put(&session);
-    assert_eq!(node.write().await.1, Some((1, 2)));
+#[test]
+fn cancelled_write_does_not_reuse_its_sequence() {
+    Testbed::run(async {
+        let (mut node, session) = MockNode::with_session(1).await;
+        let cancelled = Arc::clone(&session);
+        let call = env::TaskSet::of(async move { cancelled.put("k", "v").await });
+        assert_eq!(node.write().await.1, Some((1, 1)));
+        drop(call);
+        let _next = put(&session);
+        assert_eq!(node.write().await.1, Some((1, 2)));
+    });
 }
 
-#[tokio::test]
-async fn expired_slot_is_replaced_unless_outcome_is_unknown() {
-    let (mut node, session) = MockNode::with_session(1).await;
-    let call = put(&session);
-    assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((1, 1)));
-    assert_eq!(node.respond(unknown_outcome()).await, Some((2, 1)));
-    assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((2, 1)));
-    assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+#[test]
+fn expired_slot_is_replaced_unless_outcome_is_unknown() {
+    Testbed::run(async {
+        let (mut node, session) = MockNode::with_session(1).await;
+        let call = put(&session);
+        assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((1, 1)));
+        assert_eq!(node.respond(unknown_outcome()).await, Some((2, 1)));
+        assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((2, 1)));
+        assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+    });
 }
 
-#[tokio::test]
-async fn write_pending_at_follower_moves_to_new_leader() {
-    check_pending_write_moves_to_new_leader(MemberId(3)).await;
+#[test]
+fn write_pending_at_follower_moves_to_new_leader() {
+    Testbed::run(async {
+        check_pending_write_moves_to_new_leader(MemberId(3)).await;
+    });
 }
 
-#[tokio::test]
-async fn write_pending_at_partitioned_leader_moves_to_new_leader() {
-    check_pending_write_moves_to_new_leader(MemberId(1)).await;
+#[test]
+fn write_pending_at_partitioned_leader_moves_to_new_leader() {
+    Testbed::run(async {
+        check_pending_write_moves_to_new_leader(MemberId(1)).await;
+    });
 }
 
 /// The write is pending at member 1, which reports `old` as the leader.
@@ -188,9 +205,9 @@ async fn check_pending_write_moves_to_new_leader(old: MemberId) {
     let call = put(&Arc::new(Session::new(&client, 1)));
     assert_eq!(follower.write().await.1, Some((1, 1)));
     // Send heartbeats. Otherwise the client would leave this node because it is silent.
-    tokio::spawn(async move {
+    env::spawn(async move {
         loop {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            env::sleep(Duration::from_millis(500)).await;
             follower.send(0, ResponseBody::Leader(Term(1), old)).await;
         }
     });
@@ -202,39 +219,43 @@ async fn check_pending_write_moves_to_new_leader(old: MemberId) {
 
 /// This happens in a rolling restart. The backoff of an idle client soon exceeds the timeout of a
 /// call.
-#[tokio::test]
-async fn call_skips_backoff_after_graceful_disconnect() {
-    let (listener, url) = listen().await;
-    let client = Client::new([url]).expect("a client");
-    for _ in 0..8 {
-        let caller = client.clone();
-        let mut call = tokio::spawn(async move { caller.put("k", "v").await });
-        let mut node = tokio::select! {
-            node = MockNode::handshake(&listener, 1) => node,
-            outcome = &mut call => panic!("the node was not dialled: {outcome:?}"),
-        };
-        let (id, _) = node.write().await;
-        node.send(0, ResponseBody::Leaving).await;
-        node.send(id, written(&Answer::KvStored)).await;
-        assert!(matches!(call.await, Ok(Ok(7))));
-    }
+#[test]
+fn call_skips_backoff_after_graceful_disconnect() {
+    Testbed::run(async {
+        let (listener, url) = listen().await;
+        let client = Client::new([url]).expect("a client");
+        for _ in 0..8 {
+            let caller = client.clone();
+            let mut call = env::spawn(async move { caller.put("k", "v").await });
+            let mut node = tokio::select! {
+                node = MockNode::handshake(&listener, 1) => node,
+                outcome = &mut call => panic!("the node was not dialled: {outcome:?}"),
+            };
+            let (id, _) = node.write().await;
+            node.send(0, ResponseBody::Leaving).await;
+            node.send(id, written(&Answer::KvStored)).await;
+            assert!(matches!(call.await, Ok(Ok(7))));
+        }
+    });
 }
 
-#[tokio::test]
-async fn call_after_timeout_avoids_silent_leader() {
-    let ((one, first), (other, second)) = (listen().await, listen().await);
-    let options = Options { timeout: Duration::from_millis(500), ..Options::default() };
-    let client = Client::with([first, second], options).expect("a client");
-    let mut leader = MockNode::handshake(&one, 1).await;
-    leader.send(0, ResponseBody::Leader(Term(1), MemberId(1))).await;
-    let caller = client.clone();
-    let calls =
-        tokio::spawn(async move { (caller.put("k", "v").await, caller.put("k", "w").await) });
-    leader.write().await;
-    let mut follower = MockNode::handshake(&other, 2).await;
-    tokio::select! {
-        _ = follower.respond(written(&Answer::KvStored)) => {}
-        _ = leader.write() => panic!("the silent leader was asked again"),
-    }
-    assert!(matches!(calls.await, Ok((Err(Error::Unknown(_)), Ok(7)))));
+#[test]
+fn call_after_timeout_avoids_silent_leader() {
+    Testbed::run(async {
+        let ((one, first), (other, second)) = (listen().await, listen().await);
+        let options = Options { timeout: Duration::from_millis(500), ..Options::default() };
+        let client = Client::with([first, second], options).expect("a client");
+        let mut leader = MockNode::handshake(&one, 1).await;
+        leader.send(0, ResponseBody::Leader(Term(1), MemberId(1))).await;
+        let caller = client.clone();
+        let calls =
+            env::spawn(async move { (caller.put("k", "v").await, caller.put("k", "w").await) });
+        leader.write().await;
+        let mut follower = MockNode::handshake(&other, 2).await;
+        tokio::select! {
+            _ = follower.respond(written(&Answer::KvStored)) => {}
+            _ = leader.write() => panic!("the silent leader was asked again"),
+        }
+        assert!(matches!(calls.await, Ok((Err(Error::Unknown(_)), Ok(7)))));
+    });
 }

@@ -2,6 +2,7 @@
 
 use crate::simulation;
 use holdfast_consensus::Micros;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +18,7 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// Returns the time since boot in microseconds. It is monotonic and includes suspend, so a machine
 /// that slept cannot rely on an expired lease or an old contact. It does not include the pause of a
 /// virtual machine.
+#[cfg(any(target_os = "linux", target_os = "macos"))]
 #[must_use]
 pub fn now() -> Micros {
     if let Some(simulation) = simulation() {
@@ -77,6 +79,7 @@ pub struct Moment {
 
 impl Moment {
     #[doc(hidden)]
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
     pub fn now() -> Self {
         Self { boot: now(), wall: wall() }
     }

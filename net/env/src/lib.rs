@@ -1,8 +1,8 @@
-//! The environment of a host: its clock, randomness, tasks, timers, threads and data directory.
+//! The environment of a host: its clock, randomness, tasks, timers, threads, data directory and process.
 //!
 //! These functions use the operating system and tokio, unless a [`Simulation`] is installed on the calling thread. The
-//! host, the node and the service use nothing else to observe time or to run work concurrently. The simulator can
-//! therefore run them unchanged, on one thread and in virtual time.
+//! host, the node, its server and its clients use nothing else to observe time or to run work concurrently. The
+//! simulator can therefore run them unchanged, on one thread and in virtual time.
 //!
 //! Code that the simulator runs must also write `biased;` in every `select!`, because tokio's own choice is not seeded.
 //!
@@ -10,18 +10,23 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
+#[cfg(unix)]
 mod disk;
 mod executor;
+pub mod process;
 mod simulation;
 mod task;
+mod task_set;
 mod thread;
 mod time;
 
+#[cfg(unix)]
 pub use disk::{create_disk, open_disk, read_file};
 pub use executor::Executor;
 pub use simulation::{
-    Connection, Pending, Reader, Request, Simulation, Wait, Writer, simulate, simulation,
+    Accept, Connection, Pending, Reader, Simulation, Wait, Writer, simulate, simulation,
 };
 pub use task::{Interrupted, Runtime, Task, blocking, catch_panic, join_all, spawn, yield_now};
+pub use task_set::TaskSet;
 pub use thread::{Lane, has_threads, thread};
-pub use time::{Elapsed, sleep, timeout, timeout_at};
+pub use time::{Elapsed, sleep, sleep_until, timeout, timeout_at};

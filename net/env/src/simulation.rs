@@ -1,5 +1,6 @@
 //! The interface through which a simulator replaces the environment.
 
+use crate::process::Process;
 use holdfast_consensus::event::Event;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Entry, MemberId, Micros};
@@ -9,6 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, Join};
 
@@ -20,17 +22,8 @@ pub type Reader = Box<dyn AsyncRead + Send + Unpin>;
 pub type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 /// A byte stream to a peer.
 pub type Connection = Join<Reader, Writer>;
-
-/// A `GET` request from one member to the client API of another.
-#[derive(Clone, Debug)]
-pub struct Request {
-    /// The base URL of the other member.
-    pub endpoint: String,
-    /// The path and the query.
-    pub path: String,
-    /// The `Authorization` header.
-    pub credentials: Option<String>,
-}
+/// Accepts one connection, and returns it with the address of its other end. Dropping it closes the port.
+pub type Accept = Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync>;
 
 /// A point inside an operation at which what its task knows can become outdated.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,12 +72,17 @@ pub trait Simulation: Sync {
     /// # Errors
     /// The machine has no such file.
     fn file(&self, path: &Path) -> io::Result<Vec<u8>>;
-    /// Connects to a peer listener.
+    /// Appends to a file in the data directory that only the operator reads.
+    fn append(&self, path: &Path, bytes: &[u8]);
+    /// Connects to a listener.
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>>;
-    /// Listens for peers until the returned function is dropped. Each call of it accepts one connection.
-    fn listen(&self) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync>;
-    /// Returns the status and the body of the response.
-    fn request(&self, request: Request) -> Pending<io::Result<(u16, Vec<u8>)>>;
+    /// Opens a port, and returns its address. Port zero stands for any free port.
+    ///
+    /// # Errors
+    /// The port is taken, or the machine does not have this address.
+    fn listen(&self, address: SocketAddr) -> io::Result<(SocketAddr, Accept)>;
+    /// The variables, standard streams and global state of the process.
+    fn process(&self) -> Arc<Process>;
     /// Reports an event of the replica of this group.
     fn observe(&self, group: u64, event: &Event);
     /// Reports a message that the replica of this group is about to send.

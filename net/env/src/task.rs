@@ -36,7 +36,7 @@ impl fmt::Display for Interrupted {
 
 /// The result of a task or a blocking job. Dropping it does not stop the work.
 #[derive(Debug)]
-pub struct Task<T>(oneshot::Receiver<std::thread::Result<T>>);
+pub struct Task<T>(pub(crate) oneshot::Receiver<std::thread::Result<T>>);
 
 impl<T> Future for Task<T> {
     type Output = Result<T, Interrupted>;
@@ -72,7 +72,7 @@ pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
     boxed(Box::pin(task))
 }
 
-fn start(task: Pending<()>) {
+pub(crate) fn start(task: Pending<()>) {
     match simulation() {
         Some(simulation) => simulation.spawn(task),
         None => drop(tokio::spawn(task)),
@@ -142,6 +142,12 @@ impl Runtime {
     #[must_use]
     pub fn current() -> Self {
         Self(simulation().is_none().then(Handle::current))
+    }
+
+    /// True inside a tokio runtime or a simulation, where [`spawn`] may be called.
+    #[must_use]
+    pub fn exists() -> bool {
+        simulation().is_some() || Handle::try_current().is_ok()
     }
 
     /// Lets this thread start tasks until the guard is dropped.

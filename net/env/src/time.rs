@@ -17,6 +17,8 @@ impl fmt::Display for Elapsed {
     }
 }
 
+impl std::error::Error for Elapsed {}
+
 impl From<Elapsed> for io::Error {
     fn from(_: Elapsed) -> Self {
         io::ErrorKind::TimedOut.into()
@@ -29,6 +31,15 @@ pub async fn sleep(duration: Duration) {
         Some(simulation) => simulation.sleep(duration).await,
         // A timeout must fire even if the future that it guards has used up the task's budget.
         None => tokio::task::coop::unconstrained(tokio::time::sleep(duration)).await,
+    }
+}
+
+/// Completes at a deadline from [`clock::instant`].
+pub async fn sleep_until(deadline: Instant) {
+    match simulation() {
+        Some(_) if clock::until(deadline).is_zero() => {}
+        Some(simulation) => simulation.sleep(clock::until(deadline)).await,
+        None => tokio::time::sleep_until(deadline.into()).await,
     }
 }
 

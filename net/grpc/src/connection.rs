@@ -7,8 +7,9 @@ use h2::client::{Builder, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TE};
 use http::{Request, Uri, uri::PathAndQuery};
+use std::sync::{Arc, Weak};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::{net::TcpStream, task::AbortHandle};
+use tokio::net::TcpStream;
 
 /// The flow control windows of a typical client, per call and per connection.
 pub const DEFAULT_WINDOWS: [u32; 2] = [2 << 20, 5 << 20];
@@ -23,7 +24,8 @@ pub struct Connection {
     /// The headers of every call through this handle.
     pub metadata: HeaderMap,
     sender: SendRequest<Bytes>,
-    task: AbortHandle,
+    /// The future that drives the connection holds the strong reference.
+    driver: Weak<()>,
 }
 
 impl Connection {
@@ -40,21 +42,38 @@ impl Connection {
     pub async fn over(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         origin: Uri,
-        [per_call, in_total]: [u32; 2],
+        windows: [u32; 2],
     ) -> Result<Self, AnyError> {
+        let (connection, driver) = Self::handshake(stream, origin, windows).await?;
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+
+    /// Like [`Connection::over`], but the caller must run the returned future.
+    pub async fn handshake(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        origin: Uri,
+        [per_call, in_total]: [u32; 2],
+    ) -> Result<(Self, impl Future<Output = ()> + Send + 'static), AnyError> {
         let mut builder = Builder::new();
         builder.initial_window_size(per_call).initial_connection_window_size(in_total);
         let (sender, connection) = builder.enable_push(false).handshake(stream).await?;
         let mut metadata = HeaderMap::new();
         metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         metadata.insert(TE, HeaderValue::from_static("trailers"));
-        // A failure of the connection surfaces in the calls that use it.
-        Ok(Self { origin, metadata, sender, task: tokio::spawn(connection).abort_handle() })
+        let running = Arc::new(());
+        let handle = Self { origin, metadata, sender, driver: Arc::downgrade(&running) };
+        let driver = async move {
+            // A failure of the connection surfaces in the calls that use it.
+            drop(connection.await);
+            drop(running);
+        };
+        Ok((handle, driver))
     }
 
     /// True once the connection has ended.
     pub fn is_closed(&self) -> bool {
-        self.task.is_finished()
+        self.driver.strong_count() == 0
     }
 
     /// Waits until another call can start. Returns false if none ever can.

@@ -3,10 +3,11 @@
 
 use bytes::Bytes;
 use holdfast_client::address::BaseUrl;
-use holdfast_client::stream::Stream;
 use holdfast_client::tls::{BadFile, Files, Tls};
 use holdfast_consensus::ClusterId;
+use holdfast_env::{self as env, Task, timeout};
 use holdfast_host::tls::Security;
+use holdfast_socket::transport::Transport;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::AUTHORIZATION;
@@ -15,14 +16,10 @@ use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use thiserror::Error;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
 /// Header with the id of the node's cluster. A client checks it before it sends a saved token.
 #[doc(hidden)]
@@ -128,7 +125,7 @@ pub struct Client {
     prefix: String,
     sender: SendRequest<Full<Bytes>>,
     /// The connection's task, which returns the error that ended it.
-    ended: Option<JoinHandle<Option<String>>>,
+    ended: Option<Task<Option<String>>>,
     /// Headers that are added to every request.
     headers: HeaderMap,
     tls: Option<Tls>,
@@ -154,14 +151,7 @@ impl Client {
         let unreachable =
             |why: String| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
         let tls = url.tls.then(tls).transpose().map_err(|bad| unreachable(bad.to_string()))?;
-        let connected = async {
-            let stream = TcpStream::connect(&host).await?;
-            stream.set_nodelay(true)?;
-            match &tls {
-                Some(tls) => tls.connect(&url.at.host, stream).await,
-                None => Ok(Stream::Plain(stream)),
-            }
-        };
+        let connected = Transport::connect_with(&host, &url.at.host, tls.as_ref());
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
             .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
@@ -169,7 +159,7 @@ impl Client {
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(e.to_string()))?;
         let used = tls.clone();
-        let ended = tokio::spawn(async move {
+        let ended = env::spawn(async move {
             let error = connection.await.err()?;
             tracing::debug!("an HTTP connection ended: {error}");
             Some(describe_error(used.as_ref(), &error))
@@ -400,22 +390,6 @@ impl HttpClient {
         path: &str,
         within: Duration,
     ) -> Result<Answer, ClientError> {
-        if let Some(simulation) = holdfast_env::simulation() {
-            let (endpoint, path) = (endpoint.to_owned(), path.to_owned());
-            let failed = |e: io::Error| ClientError::NoAnswer {
-                endpoint: endpoint.clone(),
-                why: e.to_string(),
-            };
-            let request = holdfast_env::Request {
-                endpoint: endpoint.clone(),
-                path,
-                credentials: authorization,
-            };
-            let response = holdfast_env::timeout(within, simulation.request(request)).await;
-            let (status, body) = response.map_err(io::Error::from).flatten().map_err(failed)?;
-            let status = StatusCode::from_u16(status).map_err(|e| failed(io::Error::other(e)))?;
-            return Ok(Answer { status, headers: HeaderMap::new(), body: body.into() });
-        }
         let permits = self.member_requests(endpoint, within);
         let _permit = timeout(within, permits.acquire()).await.map_err(|_| {
             let why = "too many requests to this member are in flight".to_owned();

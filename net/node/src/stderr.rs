@@ -4,6 +4,7 @@
 //! log's disk, often the node's data disk, can fill up. The line is then dropped and counted,
 //! whereas the standard library's macros would panic.
 
+use holdfast_env::process;
 use holdfast_host::metrics::LOST_LOG_LINES as LOST;
 use serde_json::json;
 use std::fmt;
@@ -12,18 +13,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// True if the log format is JSON.
-static JSON: AtomicBool = AtomicBool::new(false);
+#[derive(Default)]
+struct Json(AtomicBool);
 
 /// Selects JSON or plain text for [`say`].
 #[doc(hidden)]
 pub fn speak_json(json: bool) {
-    JSON.store(json, Ordering::Relaxed);
+    process::global::<Json>().0.store(json, Ordering::Relaxed);
 }
 
 /// True if [`say`] writes JSON.
 #[doc(hidden)]
 pub fn speaks_json() -> bool {
-    JSON.load(Ordering::Relaxed)
+    process::global::<Json>().0.load(Ordering::Relaxed)
 }
 
 /// Returns the number of lines that this process failed to write.
@@ -34,12 +36,18 @@ pub fn lost_lines() -> u64 {
 
 /// Writes a line to standard error, with the program's name and in the log's format.
 pub fn say(what: impl fmt::Display) {
-    let mut to = io::stderr().lock();
+    let mut to = process::stderr();
     if speaks_json() {
         write_line(&mut to, as_json(&what.to_string()));
     } else {
         write_line(&mut to, format_args!("holdfast: {what}"));
     }
+}
+
+/// Writes progress or a warning to standard error, without the program's name, which marks errors.
+#[doc(hidden)]
+pub fn note(what: impl fmt::Display) {
+    write_line(&mut process::stderr(), what);
 }
 
 fn write_line(to: &mut impl Write, line: impl fmt::Display) {

@@ -13,9 +13,9 @@ use holdfast_client::protocol::{
     FrameFault, GREETING_MAX, Greeting, Identity, NEWEST, Outgoing, REQUESTS_BYTES, ResponseBody,
     TOKEN_FIELD, read_frame, requests,
 };
-use holdfast_client::stream::{ReadHalf, WriteHalf};
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::wire::{FRAME_HEADER, Frame, FrameError, FrameKind, body_len};
+use holdfast_env::{Reader, Writer, timeout};
 use holdfast_host::clock;
 use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::condition::Admission;
@@ -27,7 +27,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Chain};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
-use tokio::time::timeout;
 
 /// The timeout for a client's greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +55,7 @@ struct Connection {
 }
 
 /// The bytes that were read to detect the protocol, followed by the rest of the stream.
-type Incoming = BufReader<Chain<Cursor<Bytes>, ReadHalf>>;
+type Incoming = BufReader<Chain<Cursor<Bytes>, Reader>>;
 
 /// Serves one connection until it ends, or until `stop` changes and all responses are sent.
 pub(crate) async fn serve(
@@ -79,7 +78,7 @@ pub(crate) async fn serve(
 
 async fn run_connection(
     mut reading: Incoming,
-    mut writing: WriteHalf,
+    mut writing: Writer,
     (service, limits, from): (Service, Arc<Limits>, Remote),
     state: Arc<ConnectionState>,
     mut stop: watch::Receiver<()>,
@@ -97,16 +96,19 @@ async fn run_connection(
         cluster: by.cluster,
     };
     let traffic = async {
+        // Responses come first, so that a flood of requests cannot delay them.
         tokio::select! {
-            end = connection.read(&mut reading) => end,
+            biased;
             end = connection.write(&mut writing, Outgoing::new(by)) => end,
+            end = connection.read(&mut reading) => end,
         }
     };
     tokio::pin!(traffic);
     tokio::select! {
-        end = &mut traffic => return end,
-        _ = connection.state.overdue() => {}
+        biased;
         _ = stop.changed() => {}
+        _ = connection.state.overdue() => {}
+        end = &mut traffic => return end,
     }
     // The client closes the connection once it has all its responses.
     connection.announce_close.store(true, Ordering::Relaxed);
@@ -135,7 +137,7 @@ pub(crate) async fn reject(socket: &mut Socket, why: &str) -> io::Result<()> {
 /// a rejection.
 async fn greet(
     reading: &mut Incoming,
-    writing: &mut WriteHalf,
+    writing: &mut Writer,
     service: &Service,
 ) -> Result<Option<(Identity, PresentedCredentials)>, FrameFault> {
     let hello = timeout(GREETING_TIMEOUT, read_frame(reading, GREETING_MAX)).await;
@@ -204,7 +206,7 @@ impl Connection {
         }
     }
 
-    async fn write(&self, to: &mut WriteHalf, mut outgoing: Outgoing) -> Result<(), FrameFault> {
+    async fn write(&self, to: &mut Writer, mut outgoing: Outgoing) -> Result<(), FrameFault> {
         let (mut completions, mut buffer, mut sent_leader) =
             (Completions::default(), BytesMut::new(), None);
         loop {
@@ -281,7 +283,7 @@ async fn receive<'a>(
 }
 
 /// Writes a buffer. A large one is moved into the memory budget, and the connection fails if it is evicted there.
-async fn send(to: &mut WriteHalf, buffer: &mut BytesMut, budget: &Arc<Budget>) -> io::Result<()> {
+async fn send(to: &mut Writer, buffer: &mut BytesMut, budget: &Arc<Budget>) -> io::Result<()> {
     if buffer.len() <= SMALL {
         to.write_all(buffer).await?;
     } else {

@@ -5,9 +5,10 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use holdfast_client::stream::Stream;
 use holdfast_consensus::wire::FRAME_MAGIC;
+use holdfast_env::{self as env, clock, timeout};
 use holdfast_host::tls::HANDSHAKE;
+use holdfast_socket::transport::Transport;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +16,6 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
 
 /// The idle timeout. It exceeds those of common load balancers and clients (Google's 600 s is the
 /// longest), so they close first. If the server closed first, it would sometimes race with a
@@ -68,7 +68,7 @@ pub(crate) struct ConnectionState {
 
 impl ConnectionState {
     pub(crate) fn new() -> Self {
-        Self { phase_since: Mutex::new((Phase::Idle, Instant::now())), evicted: Notify::new() }
+        Self { phase_since: Mutex::new((Phase::Idle, clock::instant())), evicted: Notify::new() }
     }
 
     pub(crate) fn phase_since(&self) -> (Phase, Instant) {
@@ -79,14 +79,14 @@ impl ConnectionState {
     pub(crate) fn enter(&self, phase: Phase, before: &[Phase]) {
         let mut phase_since = self.phase_since.lock().unwrap_or_else(PoisonError::into_inner);
         if before.contains(&phase_since.0) {
-            *phase_since = (phase, Instant::now());
+            *phase_since = (phase, clock::instant());
         }
     }
 
     /// Returns when the connection became idle, if that was long enough ago to evict it.
     pub(crate) fn idle_since(&self) -> Option<Instant> {
         let (phase, since) = self.phase_since();
-        (phase == Phase::Idle && since.elapsed() >= EVICTABLE_AFTER).then_some(since)
+        (phase == Phase::Idle && clock::since(since) >= EVICTABLE_AFTER).then_some(since)
     }
 
     /// Evicts the connection if it is idle.
@@ -117,13 +117,14 @@ impl ConnectionState {
                 Phase::Sending => STALL_TIMEOUT,
                 Phase::Closing => Duration::ZERO,
             };
-            let left = limit.saturating_sub(since.elapsed());
+            let left = limit.saturating_sub(clock::since(since));
             if left.is_zero() {
                 return phase;
             }
             // Wake early enough to enforce the timeout of headers that start during the sleep.
-            let timer = tokio::time::sleep(left.min(HEADER_TIMEOUT));
+            let timer = env::sleep(left.min(HEADER_TIMEOUT));
             tokio::select! {
+                biased;
                 () = timer => {}
                 () = self.evicted.notified() => {}
             }
@@ -146,7 +147,7 @@ pub(crate) enum Protocol {
 
 /// A socket that records when an HTTP/1.1 request starts.
 pub(crate) struct Socket {
-    pub(crate) stream: Stream,
+    pub(crate) stream: Transport,
     /// `None` for other protocols, in which incoming bytes need not belong to a request.
     state: Option<Arc<ConnectionState>>,
     /// Bytes that were read to detect the protocol, and have not been consumed yet.
@@ -154,7 +155,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Stream, state: Arc<ConnectionState>) -> Self {
+    pub(crate) fn new(stream: Transport, state: Arc<ConnectionState>) -> Self {
         Self { stream, state: Some(state), peeked: Bytes::new() }
     }
 
@@ -267,7 +268,7 @@ pub(crate) fn log_error(ended: hyper::Result<()>) {
 /// Closes a connection whose client may still be sending, and discards its input until it closes
 /// too. Closing with unread input would reset the connection and lose the response (RFC 9112,
 /// section 9.6).
-pub(crate) async fn linger(stream: &mut Stream) -> io::Result<()> {
+pub(crate) async fn linger(stream: &mut Transport) -> io::Result<()> {
     stream.shutdown().await?;
     let mut rest = vec![0; 16 << 10];
     let read = async {

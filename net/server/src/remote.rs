@@ -1,11 +1,12 @@
 //! What a connection proves about its client.
 
 use axum::http::HeaderMap;
-use holdfast_client::stream::Stream;
+use holdfast_env as env;
 use holdfast_host::clock;
 use holdfast_host::tls::{Certified, Security};
 use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::caller::Origin;
+use holdfast_socket::transport::Transport;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -24,9 +25,10 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(crate) fn of(stream: &Stream, security: Option<&Arc<Security>>) -> Self {
-        let certificate = security.and_then(|security| security.certified(stream)).map(Arc::new);
-        Self { origin: Origin::of(stream.socket()), certificate }
+    pub(crate) fn of(stream: &Transport, security: Option<&Arc<Security>>) -> Self {
+        let certificate =
+            security.and_then(|security| security.certified(stream.real()?)).map(Arc::new);
+        Self { origin: Origin::of(stream), certificate }
     }
 
     /// Like `stop`, but it also fires when the certificate that names the user expires. A client presents a renewed
@@ -38,13 +40,14 @@ impl Remote {
         let close_ms =
             if clock::wall_millis() < ahead_ms { ahead_ms } else { certificate.expires_ms };
         let (close, closing) = watch::channel(());
-        tokio::spawn(async move {
+        env::spawn(async move {
             let expiry = async {
                 while let Some(left_ms @ 1..) = close_ms.checked_sub(clock::wall_millis()) {
-                    tokio::time::sleep(CHECK_EVERY.min(Duration::from_millis(left_ms))).await;
+                    env::sleep(CHECK_EVERY.min(Duration::from_millis(left_ms))).await;
                 }
             };
             tokio::select! {
+                biased;
                 _ = stop.changed() => {}
                 () = expiry => {}
                 () = close.closed() => {}

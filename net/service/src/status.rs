@@ -200,7 +200,7 @@ fn local(node: &Node) -> LocalStatus {
             name: me.name,
             member: me.member.to_string(),
             role: role.to_owned(),
-            pid: Some(std::process::id()),
+            pid: Some(holdfast_env::process::id()),
             http: me.http,
             applied: index(|r| r.applied.last.index.0),
             commit: index(|r| r.commit.0),

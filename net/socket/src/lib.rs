@@ -16,3 +16,5 @@ pub mod address;
 pub mod stream;
 #[cfg(feature = "tls")]
 pub mod tls;
+#[doc(hidden)]
+pub mod transport;

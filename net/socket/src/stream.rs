@@ -87,6 +87,7 @@ macro_rules! either {
     };
 }
 
+/// Forwards `AsyncRead` to each variant, with the `either!` of the calling module.
 macro_rules! reads {
     ($($name:ident)*) => {$(
         impl AsyncRead for $name {
@@ -101,6 +102,7 @@ macro_rules! reads {
     )*};
 }
 
+/// The same for `AsyncWrite`.
 macro_rules! writes {
     ($($name:ident)*) => {$(
         impl AsyncWrite for $name {
@@ -137,3 +139,5 @@ macro_rules! writes {
 
 reads!(Stream ReadHalf);
 writes!(Stream WriteHalf);
+
+pub(crate) use {reads, writes};

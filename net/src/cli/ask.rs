@@ -5,6 +5,7 @@ use super::data::shown;
 use super::failover::{self, HEAD_START, Live, PROBE_TIMEOUT};
 use super::{ClientArgs, Failure, endpoints};
 use bytes::Bytes;
+use holdfast_env as env;
 use holdfast_host::clock;
 use holdfast_node::client::{Answer, Client, ClientError};
 use holdfast_node::stderr::say;
@@ -80,9 +81,9 @@ async fn fail_over(
     mut quiet: bool,
 ) -> Result<Answer, Failure> {
     let endpoints = endpoints::checked(&args.endpoints)?;
-    let started = Instant::now();
+    let started = clock::instant();
     let until = started + args.timeout()?;
-    let left = || until.saturating_duration_since(Instant::now());
+    let left = || clock::until(until);
     let mut last = Failure::environment("the request timed out");
     'rounds: for round in 0.. {
         for remaining in (1..=endpoints.len()).rev() {
@@ -116,12 +117,12 @@ async fn fail_over(
         if pause + WORTH_A_TRY >= left() {
             break;
         }
-        if !quiet && started.elapsed() >= SILENT {
+        if !quiet && clock::since(started) >= SILENT {
             quiet = true;
             let why = request.doubt.as_ref().unwrap_or(&last);
             say(format_args!("{why}; trying for {} s more", left().as_secs_f64().ceil()));
         }
-        tokio::time::sleep(pause).await;
+        env::sleep(pause).await;
     }
     // Later rejections do not settle an attempt that may have taken effect.
     if let Some(doubt) = request.doubt.take() {
@@ -234,7 +235,7 @@ impl<'a> Sent<'a> {
         remaining: usize,
         (started, until): (Instant, Instant),
     ) -> Option<(Result<Answer, ClientError>, Option<String>)> {
-        let left = || until.saturating_duration_since(Instant::now());
+        let left = || clock::until(until);
         let within = match endpoints {
             // There is no choice, and a read needs no probe.
             [only] if !self.writes() => {
@@ -243,10 +244,10 @@ impl<'a> Sent<'a> {
             }
             [_] => left(),
             // Later attempts wait longer, in case all nodes are slow.
-            _ => left().min(started.elapsed().clamp(PROBE_TIMEOUT, PROBE_TIMEOUT * 3)),
+            _ => left().min(clock::since(started).clamp(PROBE_TIMEOUT, PROBE_TIMEOUT * 3)),
         };
         // So does the head start, or a nearby node without a quorum would win every race.
-        let head_start = HEAD_START.max(started.elapsed() / 4);
+        let head_start = HEAD_START.max(clock::since(started) / 4);
         match failover::race(&failover::ranked(endpoints.to_vec()), head_start, within).await {
             // Checked after the probe, which may have used up the time.
             Ok(_) if self.rejected && left() < WORTH_A_WRITE.min((until - started) / 3) => None,

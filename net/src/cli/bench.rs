@@ -14,6 +14,7 @@ use super::tls::TlsArgs;
 use super::{CONNECTION, Failure, check, credentials, endpoints, note, print_line};
 use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
+use holdfast_env::{self as env, clock};
 use holdfast_node::config::duration;
 use pipelined::Pipeline;
 use serde_json::json;
@@ -249,7 +250,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
         Protocol::Http => Vec::new(),
         Protocol::Binary => Pipeline::all(&endpoints, &args, timeout).await?,
     };
-    let begun = Instant::now();
+    let begun = clock::instant();
     let shared = Arc::new(Shared {
         args,
         pipelines,
@@ -264,7 +265,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
         ledger,
     });
     load(&shared).await?;
-    shared.tally().end_gap(Instant::now());
+    shared.tally().end_gap(clock::instant());
     if let Some(ledger) = &shared.ledger {
         ledger.finish()?;
     }
@@ -279,7 +280,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
 /// Runs the clients to their end.
 async fn load(shared: &Arc<Shared>) -> Result<(), Failure> {
     let clients: Vec<_> = (0..shared.args.clients)
-        .map(|id| tokio::spawn(Worker::new(id, Arc::clone(shared)).run()))
+        .map(|id| env::spawn(Worker::new(id, Arc::clone(shared)).run()))
         .collect();
     let all = async {
         for client in clients {
@@ -291,11 +292,12 @@ async fn load(shared: &Arc<Shared>) -> Result<(), Failure> {
     let stopper = async {
         super::dev::asked_to_stop().await;
         shared.stop.store(true, Ordering::Relaxed);
-        tokio::time::sleep(LAST_WITHIN).await;
+        env::sleep(LAST_WITHIN).await;
         shared.over.send_replace(true);
         std::future::pending().await
     };
     tokio::select! {
+        biased;
         end = all => end,
         end = stopper => end,
     }
@@ -311,7 +313,7 @@ fn positive(flag: &str, seconds: f64) -> Result<Duration, Failure> {
 fn report(shared: &Shared) {
     let (args, tally) = (&shared.args, shared.tally());
     let (total, errors) = (&tally.latencies, tally.errors);
-    let seconds = shared.begun.elapsed().as_secs_f64();
+    let seconds = clock::since(shared.begun).as_secs_f64();
     let ms = |micros: u64| micros as f64 / 1000.0;
     let per_second = total.len() as f64 / seconds;
     let gap = tally.longest_gap.as_micros() as f64 / 1000.0;
@@ -330,7 +332,7 @@ fn report(shared: &Shared) {
             "seconds": seconds,
             "ops": total.len(),
             "ops_per_s": per_second,
-            "per_second": tally.seconds_before(shared.until.min(Instant::now())),
+            "per_second": tally.seconds_before(shared.until.min(clock::instant())),
             "p50_ms": ms(p50),
             "p99_ms": ms(p99),
             "max_ms": ms(total.max()),

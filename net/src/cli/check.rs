@@ -9,6 +9,7 @@
 use super::client::connect;
 use super::{Failure, print_line};
 use bytes::Bytes;
+use holdfast_env as env;
 use holdfast_node::client::Client;
 use holdfast_server::http::MODIFIED;
 use hyper::{Method, StatusCode};
@@ -269,7 +270,7 @@ async fn fates(
     let mut lanes = Vec::new();
     for lane in 0..CONNECTIONS {
         let (endpoint, recorded) = (endpoint.to_owned(), Arc::clone(recorded));
-        lanes.push(tokio::spawn(async move {
+        lanes.push(env::spawn(async move {
             let mut client = connect(&endpoint).await?;
             let mut fates = Vec::new();
             for (name, demand) in recorded.demands.iter().skip(lane).step_by(CONNECTIONS) {

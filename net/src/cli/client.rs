@@ -1,5 +1,6 @@
 //! Connects to nodes with the certificates and tokens of this command.
 
+use super::context::context;
 use super::tls;
 use bytes::Bytes;
 use holdfast_client::address::BaseUrl;
@@ -7,14 +8,9 @@ use holdfast_node::client::{Answer, Client, ClientError};
 use holdfast_node::stderr::say;
 use hyper::Method;
 use std::collections::BTreeMap;
-use std::sync::{Once, PoisonError, RwLock};
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// This process's credentials by endpoint. The entry with an empty key is the default.
-static CREDENTIALS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
-
-/// The cluster that issued the credentials of each endpoint, where that is known.
-static ISSUERS: RwLock<BTreeMap<String, String>> = RwLock::new(BTreeMap::new());
 
 /// Sends these credentials from the next connection on.
 pub(super) fn set_credentials(authorization: BTreeMap<String, String>) {
@@ -26,7 +22,8 @@ pub(super) fn set_credentials_with_issuers(
     authorization: BTreeMap<String, String>,
     issuers: BTreeMap<String, String>,
 ) {
-    for (table, entries) in [(&ISSUERS, issuers), (&CREDENTIALS, authorization)] {
+    let context = context();
+    for (table, entries) in [(&context.issuers, issuers), (&context.credentials, authorization)] {
         let entries = entries.into_iter().map(|(endpoint, value)| (normalized(&endpoint), value));
         *table.write().unwrap_or_else(PoisonError::into_inner) = entries.collect();
     }
@@ -45,30 +42,33 @@ pub(super) fn normalized(endpoint: &str) -> String {
 }
 
 pub(super) fn credentials_for(endpoint: &str) -> Option<String> {
-    let authorization = CREDENTIALS.read().unwrap_or_else(PoisonError::into_inner);
+    let context = context();
+    let authorization = context.credentials.read().unwrap_or_else(PoisonError::into_inner);
     authorization.get(&normalized(endpoint)).or_else(|| authorization.get("")).cloned()
 }
 
 /// The cluster that issued the saved token of this endpoint.
 pub(super) fn issuer(endpoint: &str) -> Option<String> {
-    ISSUERS.read().unwrap_or_else(PoisonError::into_inner).get(&normalized(endpoint)).cloned()
+    context()
+        .issuers
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .get(&normalized(endpoint))
+        .cloned()
 }
 
 /// Connects with the credentials of this endpoint, unless another cluster issued them.
 pub(super) async fn connect(endpoint: &str) -> Result<Client, ClientError> {
-    static WARNING: Once = Once::new();
     let mut client = Client::connect_with(endpoint, tls::trusted).await?;
     let issuer = issuer(endpoint);
     let cluster = if issuer.is_some() { client.identify().await? } else { None };
     if may_send(issuer.as_deref(), cluster.as_deref()) {
         client.authorization = credentials_for(endpoint);
-    } else {
-        WARNING.call_once(|| {
-            say(format_args!(
-                "{endpoint} is not a member of the cluster that you logged in to, so the saved token is not sent; \
-                 run `holdfast login` or `holdfast logout --forget`"
-            ));
-        });
+    } else if !context().has_warned.swap(true, Ordering::Relaxed) {
+        say(format_args!(
+            "{endpoint} is not a member of the cluster that you logged in to, so the saved token is not sent; \
+             run `holdfast login` or `holdfast logout --forget`"
+        ));
     }
     Ok(client)
 }

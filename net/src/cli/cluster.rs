@@ -10,6 +10,7 @@ use super::users::strangers;
 use super::{ClientArgs, Failure, note, print_line};
 use clap::Subcommand;
 use holdfast_consensus::duty::membership::second_voter_warning;
+use holdfast_env::clock;
 use holdfast_node::auth::records::Strangers;
 use holdfast_node::client::{Answer, escape};
 use holdfast_node::config::check_name;
@@ -17,7 +18,7 @@ use holdfast_node::stderr::say;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long one request waits for a change, so that the command can report progress.
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -447,10 +448,10 @@ async fn repeat(
     path: &str,
     late: fn(&str, &Value) -> String,
 ) -> Result<(Answer, bool), Failure> {
-    let until = Instant::now() + client.timeout()?;
+    let until = clock::instant() + client.timeout()?;
     let (mut told, mut said) = (None::<String>, Value::Null);
     loop {
-        let left = until.saturating_duration_since(Instant::now());
+        let left = clock::until(until);
         let asking = ClientArgs { timeout: left.as_secs_f64().max(0.001), ..client.clone() };
         let request = Ask { method: Method::POST, path, body: bytes::Bytes::new() };
         let why = match (ask(&asking, request).await, &told) {
@@ -472,7 +473,7 @@ async fn repeat(
             }
             (Err(failure), _) => return Err(failure),
         };
-        if Instant::now() >= until {
+        if clock::instant() >= until {
             return Err(Failure::environment(late(&why, &said)));
         }
         if told.as_ref() != Some(&why) {

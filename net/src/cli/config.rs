@@ -3,6 +3,7 @@
 use super::show::table;
 use super::{Failure, print_line};
 use clap::{Args, Subcommand};
+use holdfast_env::process;
 use holdfast_host::clock;
 use holdfast_node::config::environment::Environment;
 use holdfast_node::config::tables::{TABLES, Tables};
@@ -254,7 +255,7 @@ pub(super) fn logs_json(args: &[String]) -> bool {
         })
     };
     let variable = |name: &str| {
-        let value = std::env::var(name).ok()?;
+        let value = process::var(name)?;
         Some(tidy(&value).0.to_owned()).filter(|value| !value.is_empty())
     };
     let in_file = || {

@@ -6,12 +6,13 @@ use super::tls::{self, TlsArgs};
 use super::{ClientArgs, Failure, client, endpoints};
 use clap::Args;
 use futures_util::future::join_all;
+use holdfast_env::process;
 use holdfast_node::auth::access_file::LocalAccess;
 use holdfast_node::stderr::say;
 use holdfast_node::text::tidy;
 use holdfast_node::text::{decode, read_text};
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
 /// Holds a token.
@@ -82,7 +83,7 @@ fn bearer(token: &str) -> String {
 }
 
 pub(super) fn variable(name: &str) -> Option<String> {
-    let value = std::env::var(name).ok()?;
+    let value = process::var(name)?;
     Some(tidy(&value).0.to_owned()).filter(|value| !value.is_empty())
 }
 
@@ -186,8 +187,8 @@ fn unread(e: io::Error) -> Failure {
 /// Prompts for a password without echo, twice for a new one. Without a terminal, reads the first
 /// line of standard input.
 pub(super) fn password(of: &str, is_new: bool) -> Result<String, Failure> {
-    if !io::stdin().is_terminal() {
-        return first_line(io::stdin().lock());
+    if !process::is_terminal(&io::stdin()) {
+        return first_line(process::stdin());
     }
     let ask = |what: &str| rpassword::prompt_password(format!("{what} of {of}: ")).map_err(unread);
     let password = ask(if is_new { "New password" } else { "Password" })?;

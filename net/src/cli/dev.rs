@@ -6,6 +6,7 @@ use crate::tls::authority::Authority;
 use bytes::Bytes;
 use clap::Args;
 use holdfast_client::tls::{Files, Tls};
+use holdfast_env::{self as env, clock, process};
 use holdfast_node::client::{Answer, escape};
 use holdfast_node::config::{File, MemberEntry, Settings, Tables};
 use holdfast_node::node::rules::MEMBERS_KEY;
@@ -15,7 +16,7 @@ use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -103,6 +104,7 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     announce(&nodes, &dir, &program(&exe), authority.as_ref());
     changes.iter().for_each(|line| print_line(line));
     let end = tokio::select! {
+        biased;
         end = until_ready(&nodes, is_new, &mut ends) => end,
         () = asked_to_stop() => Ok(false),
     };
@@ -119,7 +121,7 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     drop(ended);
     // Every watcher reports its child's end and then drops its sender.
     let all = async { while ends.recv().await.is_some() {} };
-    if tokio::time::timeout(STOP_WITHIN + Duration::from_secs(2), all).await.is_err() {
+    if env::timeout(STOP_WITHIN + Duration::from_secs(2), all).await.is_err() {
         say(format_args!("some nodes did not stop in time"));
     }
     end
@@ -297,7 +299,7 @@ fn start_node(
         .map_err(|e| Failure::environment(format!("cannot start {}: {e}", exe.display())))?;
     let pid = child.id().unwrap_or_default();
     let node = usize::from(i);
-    tokio::spawn(watch(node, child, ended.clone(), stop.subscribe()));
+    env::spawn(watch(node, child, ended.clone(), stop.subscribe()));
     Ok(Spawned {
         http: format!("{}://127.0.0.1:{}", scheme(args), args.http_base + i),
         restart: format!("{} serve --config {}", word(exe), word(&config)),
@@ -317,6 +319,7 @@ async fn watch(
     // Taken now: waiting for a child closes its standard input, which would stop it.
     let pipe = child.stdin.take();
     let by_itself = tokio::select! {
+        biased;
         status = child.wait() => Some(status),
         _ = stop.changed() => None,
     };
@@ -324,7 +327,7 @@ async fn watch(
     drop(pipe);
     let status = match by_itself {
         Some(status) => status,
-        None => match tokio::time::timeout(STOP_WITHIN, child.wait()).await {
+        None => match env::timeout(STOP_WITHIN, child.wait()).await {
             Ok(status) => status,
             Err(_) => {
                 if let Err(e) = child.start_kill() {
@@ -372,7 +375,7 @@ async fn until_ready(
     is_new: bool,
     ends: &mut mpsc::UnboundedReceiver<Ended>,
 ) -> Result<bool, Failure> {
-    let until = Instant::now() + READY_WITHIN;
+    let until = clock::instant() + READY_WITHIN;
     for node in nodes {
         let mut why = "it does not answer".to_owned();
         loop {
@@ -385,7 +388,7 @@ async fn until_ready(
                 Ok(answer) => why = String::from_utf8_lossy(&answer.body).trim().to_owned(),
                 Err(_) => {}
             }
-            if Instant::now() >= until {
+            if clock::instant() >= until {
                 return Err(Failure::environment(format!(
                     "{} is not ready after {} s: {why}; see {}",
                     node.name,
@@ -393,7 +396,7 @@ async fn until_ready(
                     node.log.display()
                 )));
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
     }
     if is_new && let Err(why) = store_rules(nodes).await {
@@ -410,7 +413,7 @@ async fn until_ready(
 /// Stores [`DEV_POLICY`] in a new cluster. Then waits for the rebalance that they start, which would otherwise undo the
 /// user's first moves.
 async fn store_rules(nodes: &[Spawned]) -> Result<(), String> {
-    let until = Instant::now() + ENABLE_WITHIN;
+    let until = clock::instant() + ENABLE_WITHIN;
     let repeat = async |method: Method,
                         key,
                         query,
@@ -422,10 +425,10 @@ async fn store_rules(nodes: &[Spawned]) -> Result<(), String> {
         if is_done(&answer) {
             return Ok(());
         }
-        if Instant::now() >= until {
+        if clock::instant() >= until {
             return Err(ask::describe(&answer));
         }
-        tokio::time::sleep(POLL_EVERY).await;
+        env::sleep(POLL_EVERY).await;
     };
     let is_stored =
         |it: &Answer| it.status.is_success() || it.status == StatusCode::PRECONDITION_FAILED;
@@ -439,7 +442,7 @@ async fn store_rules(nodes: &[Spawned]) -> Result<(), String> {
 /// Enables etcd's API unless it is on, and waits until every node serves it. A cluster from an older release may
 /// already require credentials for that.
 async fn enable_etcd(nodes: &[Spawned]) -> Result<(), String> {
-    let (until, mut is_enabled) = (Instant::now() + ENABLE_WITHIN, false);
+    let (until, mut is_enabled) = (clock::instant() + ENABLE_WITHIN, false);
     for node in nodes {
         let send = async |method, path| {
             let answer = client::once(&node.http, method, path, Bytes::new(), ENABLE_WITHIN).await;
@@ -447,7 +450,7 @@ async fn enable_etcd(nodes: &[Spawned]) -> Result<(), String> {
         };
         // Unlike the status, the metrics need no credentials.
         while !reports_history(&send(Method::GET, "/metrics").await?.body) {
-            let is_late = Instant::now() >= until;
+            let is_late = clock::instant() >= until;
             if !is_enabled {
                 let answer = send(Method::POST, "/v1/cluster/etcd").await?;
                 is_enabled = answer.status.is_success();
@@ -457,7 +460,7 @@ async fn enable_etcd(nodes: &[Spawned]) -> Result<(), String> {
             } else if is_late {
                 return Err(format!("{} has not applied the change", node.name));
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            env::sleep(POLL_EVERY).await;
         }
         is_enabled = true;
     }
@@ -500,6 +503,7 @@ async fn stay(nodes: &[Spawned], ends: &mut mpsc::UnboundedReceiver<Ended>) {
     tokio::pin!(stop);
     loop {
         tokio::select! {
+            biased;
             () = &mut stop => return,
             ended = ends.recv() => {
                 let Some(ended) = ended else { return };
@@ -514,7 +518,11 @@ async fn stay(nodes: &[Spawned], ends: &mut mpsc::UnboundedReceiver<Ended>) {
 
 /// Returns on SIGTERM, on Ctrl-C, and when the terminal is closed.
 pub(super) async fn asked_to_stop() {
+    if let Some(simulated) = process::simulated() {
+        return simulated.terminate.notified().await;
+    }
     tokio::select! {
+        biased;
         () = on(SignalKind::terminate()) => {}
         () = on(SignalKind::interrupt()) => {}
         () = on(SignalKind::hangup()), if !hangup_is_ignored() => {}

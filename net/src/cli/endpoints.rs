@@ -1,16 +1,13 @@
 //! Which endpoints a command uses: `--endpoint`, `HOLDFAST_ENDPOINT`, those of the last login, the
 //! node in `HOLDFAST_DATA_DIR`, or the cluster of `holdfast dev`, in that order. `--data-dir` overrides them all.
 
+use super::context::context;
 use super::credentials::variable;
 use super::{DEV_ENDPOINTS, Failure};
 use holdfast_node::client::authority;
 use holdfast_node::text::tidy;
-use std::sync::OnceLock;
 
 const VARIABLE: &str = "HOLDFAST_ENDPOINT";
-
-static LAST_LOGIN: OnceLock<String> = OnceLock::new();
-static LOCAL: OnceLock<String> = OnceLock::new();
 
 /// Where a list of endpoints came from.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -36,20 +33,20 @@ impl Source {
 
 /// Sets the comma-separated endpoints of the last login, once at startup.
 pub(super) fn set_last_login(list: &str) {
-    LAST_LOGIN.get_or_init(|| list.to_owned());
+    context().last_login.get_or_init(|| list.to_owned());
 }
 
 /// Sends every request to this local node, because only it knows the secret in its data directory.
 pub(super) fn set_local(endpoint: String) {
-    LOCAL.get_or_init(|| endpoint);
+    context().local_endpoint.get_or_init(|| endpoint);
 }
 
 /// The endpoints of a command with these `--endpoint` flags. The list is never empty.
 pub(super) fn select(flags: &[String]) -> (Vec<String>, Source) {
-    if let Some(endpoint) = LOCAL.get() {
+    if let Some(endpoint) = context().local_endpoint.get() {
         return (vec![endpoint.clone()], Source::Local);
     }
-    choose(flags, variable(VARIABLE).as_deref(), LAST_LOGIN.get().map(String::as_str))
+    choose(flags, variable(VARIABLE).as_deref(), context().last_login.get().map(String::as_str))
 }
 
 /// As [`select`], but rejects an endpoint that is not a URL.

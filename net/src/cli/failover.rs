@@ -4,46 +4,43 @@
 //! repeat a write.
 
 use super::client::connect;
+use super::context::context;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use holdfast_env::{sleep, timeout};
 use holdfast_node::client::{Answer, Client, ClientError};
 use holdfast_node::condition::IMPAIRED;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
 
 /// The head start of each endpoint, as recommended for connection attempts by RFC 8305.
 pub(super) const HEAD_START: Duration = Duration::from_millis(250);
 /// How long a node may take to respond to a probe, if there are other nodes.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The order in which this process tries endpoints, lowest rank first. An endpoint moves to the
-/// back when it is contacted, and to the front when it has served a request. So later and
-/// concurrent requests avoid a node that has not responded. Untried endpoints have rank zero.
-static RANKS: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
-
-fn ranks() -> MutexGuard<'static, BTreeMap<String, i64>> {
-    RANKS.lock().unwrap_or_else(PoisonError::into_inner)
+fn with_ranks(work: impl FnOnce(&mut BTreeMap<String, i64>)) {
+    work(&mut context().ranks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
 fn demote(endpoint: &str) {
-    let mut ranks = ranks();
-    let last = ranks.values().copied().fold(0, i64::max);
-    ranks.insert(endpoint.to_owned(), last + 1);
+    with_ranks(|ranks| {
+        let last = ranks.values().copied().fold(0, i64::max);
+        ranks.insert(endpoint.to_owned(), last + 1);
+    });
 }
 
 /// Records that this endpoint served a request.
 pub(super) fn promote(endpoint: &str) {
-    let mut ranks = ranks();
-    let first = ranks.values().copied().fold(0, i64::min);
-    ranks.insert(endpoint.to_owned(), first - 1);
+    with_ranks(|ranks| {
+        let first = ranks.values().copied().fold(0, i64::min);
+        ranks.insert(endpoint.to_owned(), first - 1);
+    });
 }
 
 /// The endpoints in the order in which to try them.
 pub(super) fn ranked(mut endpoints: Vec<String>) -> Vec<String> {
-    let ranks = ranks();
-    endpoints.sort_by_key(|endpoint| ranks.get(endpoint).copied().unwrap_or(0));
+    with_ranks(|ranks| endpoints.sort_by_key(|endpoint| ranks.get(endpoint).copied().unwrap_or(0)));
     endpoints
 }
 

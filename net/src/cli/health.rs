@@ -4,11 +4,12 @@ use super::ask::{Ask, ask, expect_success};
 use super::data::shown;
 use super::{ClientArgs, Failure, print_line};
 use clap::Args;
+use holdfast_env::{self as env, clock};
 use holdfast_server::http::ClusterStatus;
 use holdfast_service::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Pause between two checks with `--wait`.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -32,16 +33,16 @@ pub(super) struct HealthArgs {
 }
 
 pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
-    let until = Instant::now() + args.client.timeout()?;
+    let until = clock::instant() + args.client.timeout()?;
     let overall = |groups: &[GroupHealth], alarms: &[String]| match worst(groups) {
         Health::Healthy if args.strict && !alarms.is_empty() => Health::Degraded,
         health => health,
     };
     let (mut groups, mut alarms) = fetch(&args.client).await?;
     while args.wait && overall(&groups, &alarms) != Health::Healthy {
-        tokio::time::sleep(POLL_EVERY).await;
+        env::sleep(POLL_EVERY).await;
         // At the deadline the last result stands.
-        match tokio::time::timeout_at(until.into(), fetch(&args.client)).await {
+        match env::timeout_at(until, fetch(&args.client)).await {
             Ok(fetched) => (groups, alarms) = fetched?,
             Err(_) => break,
         }

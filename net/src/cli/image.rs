@@ -4,6 +4,7 @@ mod import;
 mod output;
 
 use super::client::connect;
+use holdfast_env::{clock, process};
 pub(super) use import::{ImportArgs, import};
 use output::Written;
 
@@ -18,7 +19,7 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
-use std::io::{self, BufReader, IsTerminal, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -60,13 +61,13 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(what: &'static str) -> Self {
-        Self { what, bytes: 0, told: Instant::now() }
+        Self { what, bytes: 0, told: clock::instant() }
     }
 
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
-        if self.told.elapsed() >= TELL_EVERY {
-            self.told = Instant::now();
+        if clock::since(self.told) >= TELL_EVERY {
+            self.told = clock::instant();
             note(format_args!("{}: {} MiB", self.what, self.bytes >> 20));
         }
     }
@@ -84,10 +85,10 @@ impl Input {
     /// is suggested for a compressed file.
     pub(super) fn open(file: &Path, what: &'static str, verb: &str) -> Result<Self, Failure> {
         let (name, source): (String, Box<dyn Read>) = if file == Path::new("-") {
-            if io::stdin().is_terminal() {
+            if process::is_terminal(&io::stdin()) {
                 return Err(Failure::usage("pipe an image into standard input, or name a file"));
             }
-            ("standard input".to_owned(), Box::new(io::stdin()))
+            ("standard input".to_owned(), process::stdin())
         } else {
             let opened = File::open(file).map_err(|e| unwritten(file, &e))?;
             (file.display().to_string(), Box::new(opened))

@@ -3,11 +3,12 @@
 
 use super::Failure;
 use holdfast_client::address::HostPort;
+use holdfast_env::{self as env, clock};
 use holdfast_node::config::{Checked, Config};
+use holdfast_socket::transport::{Listener, resolve};
 use std::io;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
-use tokio::net::{TcpListener, lookup_host};
+use std::time::Duration;
 
 /// How long a name may take to resolve to this machine.
 const NAMED_WITHIN: Duration = Duration::from_secs(120);
@@ -18,8 +19,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Listeners {
     pub(super) config: Config,
     /// One for each address that the name of `http_addr` has.
-    pub(super) http: Vec<TcpListener>,
-    pub(super) peer: TcpListener,
+    pub(super) http: Vec<Listener>,
+    pub(super) peer: Listener,
 }
 
 /// Opens both.
@@ -33,7 +34,7 @@ pub(super) async fn open(checked: &Checked) -> Result<Listeners, Failure> {
     let peers = listen("peer_addr", "--peer-addr", &checked.peer, allowed).await?;
     // One listener is enough, because a peer tries every address of a name.
     let peer = peers.into_iter().next().ok_or_else(|| Failure::environment("no peer listener"))?;
-    let at = |listener: &TcpListener| {
+    let at = |listener: &Listener| {
         listener
             .local_addr()
             .map_err(|e| Failure::environment(format!("a listener has no address: {e}")))
@@ -51,8 +52,8 @@ async fn listen(
     flag: &str,
     at: &HostPort,
     allowed: impl Fn(&SocketAddr) -> Result<(), Failure>,
-) -> Result<Vec<TcpListener>, Failure> {
-    let (begun, mut said) = (Instant::now(), String::new());
+) -> Result<Vec<Listener>, Failure> {
+    let (begun, mut said) = (clock::instant(), String::new());
     loop {
         let why = match addresses(at).await {
             Ok(found) => {
@@ -74,7 +75,7 @@ async fn listen(
              a local address, such as 0.0.0.0:{}",
             at.host, at.port
         );
-        let left = NAMED_WITHIN.saturating_sub(begun.elapsed());
+        let left = NAMED_WITHIN.saturating_sub(clock::since(begun));
         if left.is_zero() {
             return Err(Failure::environment(text));
         }
@@ -82,13 +83,13 @@ async fn listen(
             tracing::warn!("{text}. Trying again for {} s", left.as_secs());
             said = text;
         }
-        tokio::time::sleep(PAUSE).await;
+        env::sleep(PAUSE).await;
     }
 }
 
 async fn addresses(at: &HostPort) -> io::Result<Vec<SocketAddr>> {
     let mut found: Vec<SocketAddr> = Vec::new();
-    for addr in lookup_host(at.to_string()).await? {
+    for addr in resolve(&at.to_string()).await? {
         if !found.contains(&addr) {
             found.push(addr);
         }
@@ -98,10 +99,10 @@ async fn addresses(at: &HostPort) -> io::Result<Vec<SocketAddr>> {
 
 /// Binds the addresses that belong to this machine. An unavailable one, as `::1` often is, is an
 /// error only if none remains.
-async fn bind(to: &[SocketAddr]) -> Result<Vec<TcpListener>, (SocketAddr, io::Error)> {
+async fn bind(to: &[SocketAddr]) -> Result<Vec<Listener>, (SocketAddr, io::Error)> {
     let (mut listeners, mut missed) = (Vec::new(), None);
     for addr in to {
-        match TcpListener::bind(addr).await {
+        match Listener::bind(*addr).await {
             Ok(listener) => listeners.push(listener),
             Err(e) if is_elsewhere(&e) => missed = missed.or(Some((*addr, e))),
             Err(e) => return Err((*addr, e)),

@@ -13,6 +13,7 @@ use super::data::shown;
 use super::{ClientArgs, Failure, note};
 use child::Child;
 use holdfast_client::locking::{Attempt, Contender, POLL_EVERY, TTL_MIN, Tenure, Transport};
+use holdfast_env::sleep;
 use holdfast_host::clock;
 use holdfast_node::client::escape;
 use holdfast_node::config::duration;
@@ -21,7 +22,6 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 use transport::Http;
 
 /// A partitioned node does not see that the lock is free, so a waiter asks the leader this often.
@@ -68,8 +68,11 @@ pub(super) async fn lock(args: LockArgs) -> Result<(), Failure> {
     let id = clock::random_u64();
     let id = id.map_err(|e| Failure::environment(format!("cannot get a random number: {e}")))?;
     // The host name is only for people, so it may be missing.
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let (pid, id) = (std::process::id(), format!("{id:016x}"));
+    let host = match holdfast_env::simulation() {
+        Some(_) => "localhost".to_owned(),
+        None => std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default(),
+    };
+    let (pid, id) = (holdfast_env::process::id(), format!("{id:016x}"));
     let me = json!({ "host": host.trim(), "pid": pid, "id": id }).to_string();
     let contender = Contender::new(Http(args.client.clone()), &args.name, me.into(), args.ttl);
     let lock = Lock { args: &args, name: shown(args.name.as_bytes(), false), contender };
@@ -83,8 +86,8 @@ pub(super) async fn lock(args: LockArgs) -> Result<(), Failure> {
 impl Lock<'_> {
     /// Waits until this process holds the lock.
     async fn acquire(&self) -> Result<Tenure, Failure> {
-        let (started, name) = (Instant::now(), &self.name);
-        let is_over = || self.args.wait.is_some_and(|wait| started.elapsed() >= wait);
+        let (started, name) = (clock::instant(), &self.name);
+        let is_over = || self.args.wait.is_some_and(|wait| clock::since(started) >= wait);
         let (mut reached, mut reported) = (false, false);
         loop {
             let why = match self.contender.try_acquire().await {
@@ -118,9 +121,9 @@ impl Lock<'_> {
     /// Waits until the lock appears to be free, or `--wait` is over.
     async fn until_free(&self, started: Instant) -> Result<(), Failure> {
         let path = format!("/v1/kv/{}", escape(&String::from_utf8_lossy(&self.contender.key)));
-        let polling_since = Instant::now();
-        while polling_since.elapsed() < RETRY_EVERY {
-            let left = self.args.wait.map(|wait| wait.saturating_sub(started.elapsed()));
+        let polling_since = clock::instant();
+        while clock::since(polling_since) < RETRY_EVERY {
+            let left = self.args.wait.map(|wait| wait.saturating_sub(clock::since(started)));
             if left == Some(Duration::ZERO) {
                 return Ok(());
             }
@@ -140,6 +143,7 @@ impl Lock<'_> {
         let result = match Child::start(&self.args.command, tenure.fence) {
             Err(failure) => Err(failure),
             Ok(mut child) => tokio::select! {
+                biased;
                 status = child.end() => Ok(status),
                 why = self.contender.keep(tenure) => {
                     // Nothing is printed first: a full pipe must not delay the stop.

@@ -5,6 +5,8 @@ use super::show::table;
 use super::{Failure, print_line};
 use clap::Subcommand;
 use holdfast_consensus::{ClusterId, MemberId};
+use holdfast_env as env;
+use holdfast_log::Disk;
 use holdfast_log::RealDisk;
 use holdfast_log::inspect::{self, Report};
 use holdfast_node::stderr::say;
@@ -88,14 +90,18 @@ pub(super) fn run(command: LogCommand) -> Result<(), Failure> {
     }
 }
 
+fn has_log(dir: &Path) -> bool {
+    env::open_disk(&dir.join("log")).is_ok()
+}
+
 pub(super) fn open(dir: &Path) -> Result<RealDisk, Failure> {
-    if !dir.join("log").is_dir() {
+    if !has_log(dir) {
         return Err(Failure::environment(format!(
             "{} holds no log; give a node's data directory, the one with `log` in it",
             dir.display()
         )));
     }
-    RealDisk::open(dir).map_err(|e| Failure::environment(e.to_string()))
+    env::open_disk(dir).map_err(|e| Failure::environment(e.to_string()))
 }
 
 pub(super) fn failed(dir: &Path, e: &dyn std::fmt::Display) -> Failure {
@@ -138,8 +144,10 @@ pub(super) fn member(report: &Report) -> Option<String> {
 fn verify(dir: &Path, json: bool) -> Result<(), Failure> {
     let report = inspect::verify(&open(dir)?).map_err(|e| failed(dir, &e))?;
     print_line(&if json { report_json(&report).to_string() } else { report_text(&report) });
-    let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
-    for group in groups.map(|entry| entry.path()).filter(|group| group.join("log").is_dir()) {
+    let groups = open(dir)?.list("groups").unwrap_or_default();
+    for group in
+        groups.iter().map(|name| dir.join("groups").join(name)).filter(|group| has_log(group))
+    {
         say(format_args!("{} has a log of its own: verify that folder too", group.display()));
     }
     if report.healthy() {

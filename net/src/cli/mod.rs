@@ -7,6 +7,7 @@ mod check;
 mod client;
 mod cluster;
 mod config;
+mod context;
 mod credentials;
 mod data;
 mod decoded;
@@ -47,14 +48,18 @@ mod watch;
 pub use syntax::command;
 
 use clap::{Args, Parser, Subcommand};
+use context::context;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use holdfast_env::{self as env, process};
 use holdfast_node::config::duration;
-use holdfast_node::stderr::{Lines, say, speak_json, speaks_json};
+use holdfast_node::stderr::{note, say, speak_json, speaks_json};
+use std::ffi::OsString;
 use std::fmt;
 use std::io::Write;
 use std::path::PathBuf;
-use std::pin::{Pin, pin};
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 /// Replicated metadata that survives kill -9.
 #[derive(Parser)]
@@ -425,7 +430,7 @@ impl fmt::Display for Failure {
 }
 
 /// Reports a usage error, as JSON if that was requested.
-fn report_usage_error(error: &clap::Error, args: &[String]) -> ExitCode {
+fn report_usage_error(error: &clap::Error, args: &[String]) -> u8 {
     let text = error.to_string();
     let why = text.strip_prefix("error: ").unwrap_or(&text);
     let why = why.split("\n\nUsage:").next().unwrap_or(why);
@@ -435,10 +440,10 @@ fn report_usage_error(error: &clap::Error, args: &[String]) -> ExitCode {
     }
     if speaks_json() {
         say(why);
-    } else if error.print().is_err() {
+    } else if print_from_clap(error).is_err() {
         // Standard error is closed. The exit status still reports the error.
     }
-    ExitCode::from(2)
+    2
 }
 
 /// Runs the command line of this process.
@@ -446,7 +451,19 @@ pub fn main() -> ExitCode {
     if let Some(code) = crate::schema_worker() {
         return code;
     }
-    let raw: Vec<_> = std::env::args_os().collect();
+    let status = execute(std::env::args_os().collect()).now_or_never();
+    ExitCode::from(status.expect("outside a simulation, a command blocks on its own runtime"))
+}
+
+/// Runs a command line that starts with the program's name, and returns its exit status. The variables and the standard
+/// streams are those of the calling process, which may be simulated.
+#[doc(hidden)]
+#[must_use]
+pub fn execute(args: Vec<OsString>) -> LocalBoxFuture<'static, u8> {
+    parse_and_run(args).boxed_local()
+}
+
+async fn parse_and_run(raw: Vec<OsString>) -> u8 {
     let args: Vec<_> = raw.iter().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     speak_json(args.first().is_some_and(|verb| verb == "serve") && config::logs_json(&args));
     let cli = match syntax::parse(&raw) {
@@ -454,76 +471,82 @@ pub fn main() -> ExitCode {
         Err(e) if e.use_stderr() => return report_usage_error(&e, &args),
         Err(e) => {
             // `--help` and `--version` are not failures.
-            if let Err(broken) = e.print() {
+            if let Err(broken) = print_from_clap(&e) {
                 exit_on_output_error(&broken);
             }
-            return ExitCode::SUCCESS;
+            return 0;
         }
     };
     let json = cli.command.json();
-    match run(cli.command) {
-        Ok(()) => ExitCode::SUCCESS,
+    match run(cli.command).await {
+        Ok(()) => 0,
         Err(failure) => {
-            if json && !PRINTED.load(Ordering::Relaxed) {
+            if json && !context().has_printed.load(Ordering::Relaxed) {
                 print_line(&failure.json().to_string());
             }
             say(format_args!("{failure}"));
-            ExitCode::from(failure.status)
+            failure.status
         }
     }
 }
 
-fn run(command: Command) -> Result<(), Failure> {
+async fn run(command: Command) -> Result<(), Failure> {
     // Only client commands: a node authenticates as a member, not as the user who started it.
     if let Some(client) = command.client() {
         endpoints::reject_plural(&client.endpoints)?;
         credentials::load(client.token_file.as_deref(), &client.endpoints, &client.tls)?;
         command.local_node(client).as_deref().map_or(Ok(()), credentials::act_as_owner)?;
     }
-    match command {
-        Command::Dev(args) => block_on(2, pin!(dev::run(args))),
-        Command::Serve(args) => serve::run(*args),
-        Command::Config(command) => config::run(&command),
-        Command::Status { client, .. } => block_on(1, pin!(show::status(client))),
-        Command::Health { args, .. } => block_on(1, pin!(health::run(args))),
-        Command::Cluster(command) => block_on(1, pin!(cluster::cluster(command))),
-        Command::Topic(command) => block_on(1, pin!(data::topic(command))),
-        Command::Partition(command) => block_on(1, pin!(partition::partition(command))),
-        Command::Node(command) => block_on(1, pin!(node::node(command))),
-        Command::Schema(command) => block_on(1, pin!(schema::schema(command))),
-        Command::Link(command) => block_on(1, pin!(link::link(command))),
-        Command::Remote(command) => block_on(1, pin!(remote::remote(command))),
-        Command::Broker(command) => block_on(1, pin!(broker::broker(command))),
-        Command::Stream(command) => block_on(1, pin!(stream::stream(command))),
-        Command::Kv(command) => block_on(1, pin!(data::kv(command))),
-        Command::Lock(args) => block_on(1, pin!(lock::lock(args))),
-        Command::User(command) => block_on(1, pin!(users::user(command))),
-        Command::Role(command) => block_on(1, pin!(users::role(command))),
-        Command::Token(command) => block_on(1, pin!(users::token(command))),
-        Command::Login(args) => block_on(1, pin!(login::login(args))),
-        Command::Whoami(args) => block_on(1, pin!(login::whoami(args))),
-        Command::Logout(args) => block_on(1, pin!(login::logout(args))),
-        Command::Export(args) => block_on(1, pin!(image::export(args))),
-        Command::Verify(args) => image::verify(&args),
-        Command::Import(args) => image::import(&args),
-        Command::Recover(args) => recover::run(&args),
-        Command::Log(command) => logs::run(command),
-        Command::Snapshot(command) => states::run(&command),
-        Command::ExplainRestart(args) => explain::run(&args),
-        Command::Bench(args) => block_on(2, pin!(bench::run(args))),
+    let threads = if matches!(command, Command::Dev(_) | Command::Bench(_)) { 2 } else { 1 };
+    let running = match command {
+        Command::Dev(args) => dev::run(args).boxed_local(),
+        Command::Serve(args) => return serve::run(*args).await,
+        Command::Config(command) => return config::run(&command),
+        Command::Status { client, .. } => show::status(client).boxed_local(),
+        Command::Health { args, .. } => health::run(args).boxed_local(),
+        Command::Cluster(command) => cluster::cluster(command).boxed_local(),
+        Command::Topic(command) => data::topic(command).boxed_local(),
+        Command::Partition(command) => partition::partition(command).boxed_local(),
+        Command::Node(command) => node::node(command).boxed_local(),
+        Command::Schema(command) => schema::schema(command).boxed_local(),
+        Command::Link(command) => link::link(command).boxed_local(),
+        Command::Remote(command) => remote::remote(command).boxed_local(),
+        Command::Broker(command) => broker::broker(command).boxed_local(),
+        Command::Stream(command) => stream::stream(command).boxed_local(),
+        Command::Kv(command) => data::kv(command).boxed_local(),
+        Command::Lock(args) => lock::lock(args).boxed_local(),
+        Command::User(command) => users::user(command).boxed_local(),
+        Command::Role(command) => users::role(command).boxed_local(),
+        Command::Token(command) => users::token(command).boxed_local(),
+        Command::Login(args) => login::login(args).boxed_local(),
+        Command::Whoami(args) => login::whoami(args).boxed_local(),
+        Command::Logout(args) => login::logout(args).boxed_local(),
+        Command::Export(args) => image::export(args).boxed_local(),
+        Command::Verify(args) => return image::verify(&args),
+        Command::Import(args) => return image::import(&args),
+        Command::Recover(args) => return recover::run(&args),
+        Command::Log(command) => return logs::run(command),
+        Command::Snapshot(command) => return states::run(&command),
+        Command::ExplainRestart(args) => return explain::run(&args),
+        Command::Bench(args) => bench::run(args).boxed_local(),
         Command::Completion(args) => {
             manual::completion(&args, syntax::command());
-            Ok(())
+            return Ok(());
         }
-        Command::Man(args) => manual::man(&args, syntax::command()),
-    }
+        Command::Man(args) => return manual::man(&args, syntax::command()),
+    };
+    on_runtime(threads, running).await
 }
 
-/// Runs a command on a new runtime. It takes a trait object, so that the runtime is compiled only once.
-fn block_on(
+/// Runs a command on a new runtime, or as the current task of a simulation. It takes a trait object, so that the
+/// runtime is compiled only once.
+async fn on_runtime(
     threads: usize,
-    command: Pin<&mut dyn Future<Output = Result<(), Failure>>>,
+    command: LocalBoxFuture<'_, Result<(), Failure>>,
 ) -> Result<(), Failure> {
+    if !env::has_threads() {
+        return command.await;
+    }
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("holdfast-io")
@@ -533,15 +556,14 @@ fn block_on(
         .block_on(command)
 }
 
-/// Prints progress or a warning to standard error, without the `holdfast:` prefix that marks errors.
-fn note(text: impl fmt::Display) {
-    Lines::new()
-        .write_all(format!("{text}\n").as_bytes())
-        .expect("`Lines` counts errors instead of returning them");
+/// Prints help or a usage error. clap adds colours, but can write only to the real streams.
+fn print_from_clap(message: &clap::Error) -> std::io::Result<()> {
+    match process::simulated() {
+        None => message.print(),
+        Some(_) if message.use_stderr() => write!(process::stderr(), "{message}"),
+        Some(_) => write!(process::stdout(), "{message}"),
+    }
 }
-
-/// True once this process has printed a line to standard output.
-static PRINTED: AtomicBool = AtomicBool::new(false);
 
 /// Prints a line to standard output. A closed pipe (`holdfast status | head -1`) ends the process
 /// quietly. Any other error ends it with status 3, so that truncated output is not mistaken for a
@@ -552,8 +574,8 @@ fn print_line(text: &str) {
 
 /// As [`print_line`], of bytes that need not be text.
 fn print_bytes(bytes: &[u8]) {
-    PRINTED.store(true, Ordering::Relaxed);
-    let mut out = std::io::stdout().lock();
+    context().has_printed.store(true, Ordering::Relaxed);
+    let mut out = process::stdout();
     let printed = out.write_all(bytes).and_then(|()| out.write_all(b"\n"));
     // Flush now, so that an error on buffered bytes is reported too.
     if let Err(e) = printed.and_then(|()| out.flush()) {

@@ -6,10 +6,11 @@ use super::data::{ReadArgs, all_pages};
 use super::show::table;
 use super::{ClientArgs, Failure, note, print_line};
 use clap::{Args, Subcommand};
+use holdfast_env::process;
 use holdfast_node::client::escape;
 use holdfast_node::stderr::say;
 use serde_json::Value;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, Write};
 
 /// Moves that are listed one by one for people.
 const SHOWN: usize = 20;
@@ -172,7 +173,7 @@ async fn carry_out(
 
 /// True if a person runs this command and can be asked for confirmation. Scripts are not asked.
 pub(super) fn is_interactive(client: &ClientArgs) -> bool {
-    !client.json && io::stdin().is_terminal() && io::stderr().is_terminal()
+    !client.json && process::is_terminal(&io::stdin()) && process::is_terminal(&io::stderr())
 }
 
 /// States a consequence that cannot be undone, and fails unless the person at the terminal agrees.
@@ -183,14 +184,14 @@ pub(super) fn confirm(consequence: &str) -> Result<(), Failure> {
 
 /// Asks the person at the terminal for confirmation.
 fn is_agreed() -> Result<bool, Failure> {
-    if !io::stdin().is_terminal() {
+    if !process::is_terminal(&io::stdin()) {
         let why = "cannot ask for confirmation without a terminal: --yes executes the plan, and --dry-run only shows it";
         return Err(Failure::usage(why));
     }
     let unread = |e: io::Error| Failure::environment(format!("cannot read the response: {e}"));
     let mut line = String::new();
-    io::stderr().write_all(b"Continue? [y/N] ").map_err(unread)?;
-    io::stdin().lock().read_line(&mut line).map_err(unread)?;
+    process::stderr().write_all(b"Continue? [y/N] ").map_err(unread)?;
+    process::stdin().read_line(&mut line).map_err(unread)?;
     Ok(matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 

@@ -6,6 +6,7 @@ use super::show::table;
 use super::{ClientArgs, Failure, print_line};
 use bytes::Bytes;
 use clap::Subcommand;
+use holdfast_env::process;
 use holdfast_node::client::escape;
 use holdfast_node::text::decode;
 use hyper::Method;
@@ -87,7 +88,7 @@ fn document(file: Option<&Path>) -> Result<Bytes, Failure> {
             (path.display().to_string(), read)
         }
         None => {
-            let read = std::io::stdin().lock().take(DOCUMENT_MAX).read_to_end(&mut bytes);
+            let read = process::stdin().take(DOCUMENT_MAX).read_to_end(&mut bytes);
             ("standard input".to_owned(), read)
         }
     };

@@ -2,9 +2,10 @@
 
 use super::config::Sources;
 use super::listen::{self, Listeners};
-use super::{Failure, block_on, signals};
+use super::{Failure, on_runtime, signals};
 use crate::supervisor::Supervisor;
 use clap::Args;
+use holdfast_env::{self as env, Interrupted, Task, TaskSet, process};
 use holdfast_fsm::distrust;
 use holdfast_host::internal::{is_in_primary_loop, spawn_critical};
 use holdfast_log::RealDisk;
@@ -14,13 +15,11 @@ use holdfast_node::reading::IO_THREADS;
 use holdfast_node::startup::Running;
 use holdfast_node::stderr::{Lines, say, speak_json, speaks_json};
 use holdfast_node::traces;
-use std::io::IsTerminal;
+use holdfast_socket::transport::Listener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-use tokio::task::{JoinError, JoinHandle};
 use tracing_subscriber::EnvFilter;
 
 /// How long open requests may take to end once the node stops.
@@ -35,28 +34,31 @@ pub(super) struct ServeArgs {
     stop_with_stdin: bool,
 }
 
-pub(super) fn run(args: ServeArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
     let supervisor = Supervisor::of_this_process();
-    let end = start(args, &supervisor);
+    let end = start(args, &supervisor).await;
     if let Err(failure) = &end {
         supervisor.status(&failure.to_string());
     }
     end
 }
 
-fn start(args: ServeArgs, supervisor: &Supervisor) -> Result<(), Failure> {
+async fn start(args: ServeArgs, supervisor: &Supervisor) -> Result<(), Failure> {
     let checked = args.sources.read()?.check()?;
     let config = checked.config();
     speak_json(config.log_format == LogFormat::Json);
-    start_logging(config)?;
-    stop_on_panic(config.data_dir.clone());
+    // A simulation collects the logs and the panics of all its processes.
+    if env::simulation().is_none() {
+        start_logging(config)?;
+        stop_on_panic(config.data_dir.clone());
+    }
     for note in &checked.notes {
         match note.warning {
             true => tracing::warn!("{}", note.text),
             false => tracing::info!("{}", note.text),
         }
     }
-    block_on(IO_THREADS, std::pin::pin!(serve(checked, args.stop_with_stdin, supervisor)))
+    on_runtime(IO_THREADS, Box::pin(serve(checked, args.stop_with_stdin, supervisor))).await
 }
 
 fn start_logging(config: &Config) -> Result<(), Failure> {
@@ -70,7 +72,7 @@ fn start_logging(config: &Config) -> Result<(), Failure> {
     let started = match config.log_format {
         LogFormat::Json => base.json().try_init(),
         LogFormat::Text => {
-            base.with_ansi(std::io::stderr().is_terminal()).with_target(false).try_init()
+            base.with_ansi(process::is_terminal(&std::io::stderr())).with_target(false).try_init()
         }
     };
     started.map_err(|e| Failure::environment(format!("cannot start logging: {e}")))
@@ -119,9 +121,10 @@ async fn serve(
     let name = checked.config().name.clone();
     let starting = {
         let supervisor = supervisor.clone();
-        tokio::spawn(async move { supervisor.starting().await })
+        TaskSet::of(async move { supervisor.starting().await })
     };
     let Listeners { config, http, peer } = tokio::select! {
+        biased;
         listeners = listen::open(&checked) => listeners?,
         why = &mut stop => {
             tracing::info!("node {name} is stopping before startup finished: {}", reason(why));
@@ -132,11 +135,13 @@ async fn serve(
     let traces = traces::start(&checked.tables.traces, &name, checked.security.as_deref())
         .map_err(Failure::environment)?;
     let http_connections = config.http_connections;
-    let running =
-        checked.start(config, peer, true).map_err(|e| Failure::environment(e.to_string()))?;
-    starting.abort();
+    let running = checked
+        .builder(config, true)
+        .start_on(peer)
+        .map_err(|e| Failure::environment(e.to_string()))?;
+    drop(starting);
     let node = Arc::clone(&running.node);
-    tokio::spawn(supervisor.clone().attend(Arc::clone(&node)));
+    env::spawn(supervisor.clone().attend(Arc::clone(&node)));
     let servers = serve_http(http, &node, http_connections);
     let end = until_stopped(running, &name, stop, supervisor).await;
     let (stops, servers): (Vec<_>, Vec<_>) = servers.into_iter().unzip();
@@ -149,7 +154,7 @@ async fn serve(
             }
         }
     };
-    if tokio::time::timeout(DRAIN, drained).await.is_err() {
+    if env::timeout(DRAIN, drained).await.is_err() {
         tracing::debug!("some HTTP connections were still open");
     }
     if let Some(traces) = traces {
@@ -159,7 +164,7 @@ async fn serve(
 }
 
 /// Logs the node's addresses and data directory.
-fn report(config: &Config, http: &[TcpListener]) {
+fn report(config: &Config, http: &[Listener]) {
     let at = http.iter().filter_map(|listener| listener.local_addr().ok());
     let at: Vec<_> = at.map(|addr| addr.to_string()).collect();
     tracing::info!(
@@ -175,15 +180,15 @@ fn report(config: &Config, http: &[TcpListener]) {
 /// Serves the API on each listener until its sender is dropped. However many addresses a name has, the
 /// connections are counted together.
 fn serve_http(
-    listeners: Vec<TcpListener>,
+    listeners: Vec<Listener>,
     node: &Arc<Node>,
     connections: usize,
-) -> Vec<(oneshot::Sender<()>, holdfast_env::Task<()>)> {
+) -> Vec<(oneshot::Sender<()>, Task<()>)> {
     let mut servers: Vec<holdfast_server::Server> = Vec::new();
     for listener in listeners {
         let server = match servers.first() {
-            Some(first) => first.beside(listener),
-            None => holdfast_server::Server::of(listener, node, connections),
+            Some(first) => first.also_on(listener),
+            None => holdfast_server::Server::on(listener, node, connections),
         };
         servers.push(server);
     }
@@ -198,13 +203,14 @@ fn serve_http(
 async fn until_stopped(
     running: Running,
     name: &str,
-    mut stop: JoinHandle<&'static str>,
+    mut stop: Task<&'static str>,
     supervisor: &Supervisor,
 ) -> Result<(), Failure> {
     let node = Arc::clone(&running.node);
     let ended = running.join();
     tokio::pin!(ended);
     let end = tokio::select! {
+        biased;
         end = &mut ended => end,
         why = &mut stop => {
             tracing::info!("node {name} stops: {}", reason(why));
@@ -218,6 +224,6 @@ async fn until_stopped(
     Ok(())
 }
 
-fn reason(asked: Result<&'static str, JoinError>) -> &'static str {
+fn reason(asked: Result<&'static str, Interrupted>) -> &'static str {
     asked.unwrap_or("the signal receiver has already exited")
 }

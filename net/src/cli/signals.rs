@@ -1,10 +1,10 @@
 //! A node's signal handlers. By default, most signals would end the process without a leadership
 //! transfer or a log line.
 
-use std::io::{IsTerminal, Read};
+use holdfast_env::{self as env, Task, process};
+use std::io::Read;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 /// Signals that stop a node.
 const STOP: [(i32, &str); 4] = [
@@ -30,11 +30,17 @@ const HARMLESS: [(i32, &str); 4] = [
 
 /// Installs the handlers. The task returns the reason when the node should stop. With `with_stdin`,
 /// that includes the end of standard input, which the parent process holds open.
-pub(super) fn asked_to_stop(with_stdin: bool) -> JoinHandle<&'static str> {
+pub(super) fn asked_to_stop(with_stdin: bool) -> Task<&'static str> {
+    if let Some(simulated) = process::simulated() {
+        return env::spawn(async move {
+            simulated.terminate.notified().await;
+            STOP[0].1
+        });
+    }
     let terminal = has_terminal();
     for (number, meaning) in HARMLESS {
         let Some(mut signal) = take(number) else { continue };
-        tokio::spawn(async move {
+        env::spawn(async move {
             while signal.recv().await.is_some() {
                 tracing::info!("{meaning}");
             }
@@ -42,8 +48,9 @@ pub(super) fn asked_to_stop(with_stdin: bool) -> JoinHandle<&'static str> {
     }
     let [term, interrupt, quit, cpu] = STOP.map(|(number, _)| take(number));
     let hangup = take(rustix::process::Signal::HUP.as_raw());
-    tokio::spawn(async move {
+    env::spawn(async move {
         tokio::select! {
+            biased;
             () = next(term) => STOP[0].1,
             () = next(interrupt) => STOP[1].1,
             () = next(quit) => STOP[2].1,
@@ -72,7 +79,7 @@ async fn next(signal: Option<Signal>) {
 }
 
 fn has_terminal() -> bool {
-    std::io::stdin().is_terminal()
+    process::is_terminal(&std::io::stdin())
 }
 
 /// Returns when the node's terminal is closed. Any other SIGHUP, such as one from log rotation,

@@ -105,7 +105,8 @@ fn with_conventions(command: Command) -> Command {
 /// endings of env files. The help still names the variable.
 fn without_variable(arg: Arg) -> Arg {
     let Some(name) = arg.get_env() else { return arg };
-    let extend = |help: &StyledStr| StyledStr::from(format!("{help} [env: {}]", name.display()));
+    let extend =
+        |help: &StyledStr| StyledStr::from(format!("{} [env: {}]", help.ansi(), name.display()));
     let [short, long] =
         [arg.get_help(), arg.get_long_help()].map(|it| Resettable::from(it.map(extend)));
     arg.env(Resettable::Reset).help(short).long_help(long)

@@ -1,17 +1,12 @@
 //! The TLS flags of client commands.
 
+use super::context::context;
 use super::{CONNECTION, Failure};
 use clap::Args;
 use holdfast_client::tls::{BadFile, Files, Tls};
 use holdfast_node::auth::access_file::LocalAccess;
 use holdfast_node::client::load_once;
 use std::path::PathBuf;
-use std::sync::OnceLock;
-
-/// This command's trusted CAs and client certificate.
-static TRUST: OnceLock<Tls> = OnceLock::new();
-/// The files to read at the first TLS connection, instead of those that the environment names.
-static DEFAULT_FILES: OnceLock<Files> = OnceLock::new();
 
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct TlsArgs {
@@ -51,7 +46,7 @@ impl TlsArgs {
             trust(Tls::new(self.files(saved)).map_err(unusable)?);
         } else if saved != Files::default() {
             // Read at the first https:// endpoint, so that `--data-dir` can still select the node's own files.
-            DEFAULT_FILES.get_or_init(|| self.files(saved));
+            context().default_tls_files.get_or_init(|| self.files(saved));
         }
         Ok(())
     }
@@ -59,12 +54,12 @@ impl TlsArgs {
 
 /// Sets this command's TLS settings, unless it already has some.
 pub(super) fn trust(tls: Tls) {
-    TRUST.get_or_init(|| tls);
+    context().trust.get_or_init(|| tls);
 }
 
 /// Uses the CA and the certificate of a local node. TLS flags and variables take precedence.
 pub(super) fn trust_node(node: &LocalAccess) -> Result<(), Failure> {
-    if TRUST.get().is_none()
+    if context().trust.get().is_none()
         && let Some(tls) = node.tls().map_err(Failure::environment)?
     {
         trust(tls);
@@ -73,12 +68,14 @@ pub(super) fn trust_node(node: &LocalAccess) -> Result<(), Failure> {
 }
 
 pub(super) fn trusted() -> Result<Tls, BadFile> {
-    load_once(&TRUST, || DEFAULT_FILES.get().cloned().unwrap_or_else(Files::from_environment))
+    load_once(&context().trust, || {
+        context().default_tls_files.get().cloned().unwrap_or_else(Files::from_environment)
+    })
 }
 
 /// The TLS settings for a connection of the Rust client. `None` leaves them to the environment.
 pub(super) fn current() -> Result<Option<Tls>, Failure> {
-    let is_set = TRUST.get().is_some() || DEFAULT_FILES.get().is_some();
+    let is_set = context().trust.get().is_some() || context().default_tls_files.get().is_some();
     is_set.then(trusted).transpose().map_err(unusable)
 }
 

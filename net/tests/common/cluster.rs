@@ -1,20 +1,20 @@
 //! Nodes that a test starts and stops individually.
 
 use super::{
-    Process, binary, binary_after, eventually, free_ports, holdfast, http, json, kill, listens,
+    Command, Process, binary, disk, eventually, free_ports, holdfast, http, json, kill, listens,
     stderr, stdout,
 };
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 /// The largest cluster of a test.
 pub(crate) const NODES: u16 = 5;
 
 /// A new node writes two segments, so tests use small ones. This size still fits the largest entry.
-pub(super) const SEGMENT_BYTES: &str = "2097152";
+pub(crate) const SEGMENT_BYTES: &str = "2097152";
 
 /// Adds `serve` to a program, with HTTP on `port` and the peer listener on the next port. The node
 /// knows only n1, at the peer address `first`.
@@ -57,12 +57,7 @@ pub(crate) fn single_command(program: Command, data: &Path, more: &[&str]) -> (C
 
 /// Bootstraps a cluster of one node and waits until it is ready.
 pub(crate) fn single(data: &Path, more: &[&str]) -> (Process, u16) {
-    single_after("", data, more)
-}
-
-/// Like [`single`], after shell words that end in a space or a semicolon.
-pub(crate) fn single_after(shell: &str, data: &Path, more: &[&str]) -> (Process, u16) {
-    let (command, port) = single_command(binary_after(shell), data, more);
+    let (command, port) = single_command(binary(), data, more);
     let node = Process::start(command);
     wait_ready(port);
     (node, port)
@@ -256,7 +251,7 @@ impl Cluster {
     /// Kills a node and removes its data directory.
     pub(crate) fn wipe(&mut self, node: u16) {
         self.kill(node);
-        fs::remove_dir_all(self.data(node)).expect("removed");
+        disk::remove_dir_all(self.data(node)).expect("removed");
     }
 
     pub(crate) fn stop_all(&mut self) {
@@ -342,4 +337,21 @@ impl Cluster {
         assert_eq!(process.ended(), Some(0), "{}", process.text());
         assert!(process.text().contains("was removed from the cluster"), "{}", process.text());
     }
+}
+
+/// Starts the only voter of a cluster over its data, and waits until it is ready; with its HTTP port.
+pub(crate) fn lone(data: &Path) -> (Process, u16) {
+    lone_with("n1", data, &[])
+}
+
+/// As [`lone`], with a name and more flags.
+pub(crate) fn lone_with(name: &str, data: &Path, more: &[&str]) -> (Process, u16) {
+    let port = free_ports(2);
+    let mut node = serve(binary(), name, data, port, &address(port + 1));
+    node.args(["--segment-bytes", "65536"]).args(more);
+    let node = Process::start(node);
+    eventually(&format!("{} is ready", data.display()), || {
+        (listens(port) && http(port, "GET", "/readyz", b"").1 == "ready\n").then_some(())
+    });
+    (node, port)
 }

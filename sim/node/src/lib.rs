@@ -14,6 +14,7 @@
 //! | `nemesis`, `waits` | faults at random times, on events, and inside operations |
 //! | `storage` | disk errors, corruption and its remedies |
 //! | `drills` | situations that random faults seldom produce |
+//! | `testbed` | the same executor and network under the control of an ordinary test |
 //!
 //! This crate has no stable interface.
 #![forbid(unsafe_code)]
@@ -31,6 +32,7 @@ mod setup;
 mod shrink;
 mod slots;
 mod storage;
+pub mod testbed;
 mod waits;
 mod world;
 

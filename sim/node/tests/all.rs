@@ -65,7 +65,7 @@ fn simulated_code_reads_no_real_clock_and_makes_no_unseeded_choice() {
     // The simulator has no TLS, traces or schema checks, and its inboxes never block.
     const OUTSIDE: [&str; 5] = ["/tls/", "/traces/", "/schema/", "tests.rs", "handle/inbox.rs"];
     let net = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net");
-    let crates = ["embed", "host", "node", "service"];
+    let crates = ["embed", "host", "node", "service", "server", "client", "."];
     for path in crates.iter().flat_map(|name| files(&net.join(name).join("src"))) {
         let text = fs::read_to_string(&path).expect("a source file");
         let (code, name) =

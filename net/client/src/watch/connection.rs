@@ -4,10 +4,11 @@ use super::Position;
 use super::events::{Message, Parser};
 use crate::address::BaseUrl;
 use crate::link::Target;
-use crate::stream::Stream;
 use crate::tls::{Files, Tls};
 use crate::{Credentials, Error};
 use bytes::Bytes;
+use holdfast_env::{self as env, timeout};
+use holdfast_socket::transport::Transport;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::handshake;
@@ -17,8 +18,6 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use std::fmt;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 /// A node that sends nothing for this long is considered hung. It reports progress every 5 seconds, and takes up to
 /// 3 more to confirm that it has a quorum.
@@ -140,14 +139,11 @@ impl Endpoint {
     }
 
     async fn get(&self, query: &str) -> Result<Response<Incoming>, Cause> {
-        let stream = TcpStream::connect(&self.to.address).await?;
-        let stream = match &self.to.tls {
-            Some(tls) => tls.connect(&self.to.host, stream).await?,
-            None => Stream::Plain(stream),
-        };
+        let to = &self.to;
+        let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
         let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends when the request or its response is dropped. Its errors reach us through those.
-        tokio::spawn(connection);
+        env::spawn(connection);
         if let Some(expected) = &self.cluster {
             let probe = Request::get(format!("{}/livez", self.path)).header(HOST, &self.to.address);
             let (head, body) = sender.send_request(probe.body(Empty::new())?).await?.into_parts();

@@ -4,11 +4,10 @@ use super::connection::{Connection, Endpoint, Failure, Rejection};
 use super::events::Message;
 use super::{Position, Update};
 use crate::Error;
+use holdfast_env::{TaskSet, clock, sleep, sleep_until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
 
 /// The interval between connection attempts. Earlier attempts stay open, so a hung node costs no more than this.
 const STAGGER: Duration = Duration::from_millis(200);
@@ -123,8 +122,8 @@ impl Follower {
         let count = self.endpoints.len();
         // Every endpoint gets its turn, however short the timeout is.
         let stagger = STAGGER.min(self.timeout / u32::try_from(count).unwrap_or(u32::MAX));
-        let (mut due, deadline) = (Instant::now(), Instant::now() + self.timeout);
-        let (mut attempts, mut pending) = (JoinSet::new(), BTreeSet::new());
+        let (mut due, deadline) = (clock::instant(), clock::instant() + self.timeout);
+        let (mut attempts, mut pending) = (TaskSet::default(), BTreeSet::new());
         let (mut turn, mut failures) = (self.current, Failures::default());
         while failures.compacted.len() < count {
             tokio::select! {
@@ -143,7 +142,7 @@ impl Follower {
                         let (at, endpoint, query) = (turn, self.endpoints[turn].clone(), query.clone());
                         attempts.spawn(async move { (at, endpoint.watch(&query).await) });
                     }
-                    (turn, due) = ((turn + 1) % count, Instant::now() + stagger);
+                    (turn, due) = ((turn + 1) % count, clock::instant() + stagger);
                 }
             }
         }

@@ -2,15 +2,15 @@
 #![forbid(unsafe_code)]
 
 mod backup;
+#[path = "../cluster.rs"]
 mod cluster;
 mod commands;
 mod documentation;
 mod events;
-mod members;
+mod port;
 mod processes;
 mod queue;
 mod released_names;
 mod releases;
 mod stock;
 mod tutorial;
-mod upgrades;

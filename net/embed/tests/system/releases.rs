@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, eventually, stop_all};
 use holdfast::{App, Context, Host};
+use lzma_rust2::XzReader;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -37,6 +38,16 @@ async fn continues_after(last: u64, hosts: &[Host<Ledger>]) {
         assert_eq!(host.execute_once(&*format!("request-{number}"), &number).await, Ok(number));
     }
     stop_all(hosts).await;
+}
+
+impl Cluster {
+    /// Three founders with the directories of a released fixture.
+    pub(crate) fn unpacked(archive: &[u8]) -> Self {
+        let cluster = Self::new(3);
+        let mut archive = tar::Archive::new(XzReader::new(archive, true));
+        archive.unpack(cluster.root.path()).expect("the archive is intact");
+        cluster
+    }
 }
 
 #[tokio::test]

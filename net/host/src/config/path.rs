@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// The path does not exist and contains a variable or another user's home. Neither is expanded, so
 /// a directory with that literal name would be created.
 pub fn absolute(key: &str, path: &Path) -> Result<PathBuf, ConfigError> {
-    let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
+    let home = holdfast_env::process::var_os("HOME").filter(|home| !home.is_empty());
     let expanded = expand(path, home.as_deref().map(Path::new)).map_err(|why| wrong(key, why))?;
     std::path::absolute(&expanded)
         .map_err(|e| wrong(key, format!("{} has no absolute path: {e}", expanded.display())))

@@ -234,60 +234,69 @@ impl Handle {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_sim_node::testbed::Testbed;
 
     fn write(bytes: usize) -> Call {
         Call::ProposeUnique { command: Bytes::from(vec![0; bytes]) }
     }
 
-    #[tokio::test]
-    async fn timeout_is_counted_once_by_the_caller() {
-        let ((sender, stalled), node) = (inbox::inbox(), Arc::new(Metrics::default()));
-        let handle = Handle::of_group(sender, Arc::clone(&node), 1 << 20);
-        let call = |call| handle.call(call, Duration::ZERO, None);
-        let (written, read) = tokio::join!(call(write(1)), call(Call::Barrier));
-        assert_eq!([written, read], [const { Outcome::Unknown(Refusal::Deadline) }; 2]);
-        assert_eq!(node.write_timeouts.load(Ordering::Relaxed), 1);
-        let mut claimed = Vec::new();
-        while let Some(Input::Call(call)) = stalled.next(Duration::ZERO).await {
-            claimed.extend(is_write(&call.call).then(|| call.reply.claim_timeout()));
-        }
-        assert_eq!(claimed, [false]);
+    #[test]
+    fn timeout_is_counted_once_by_the_caller() {
+        Testbed::run(async {
+            let ((sender, stalled), node) = (inbox::inbox(), Arc::new(Metrics::default()));
+            let handle = Handle::of_group(sender, Arc::clone(&node), 1 << 20);
+            let call = |call| handle.call(call, Duration::ZERO, None);
+            let (written, read) = tokio::join!(call(write(1)), call(Call::Barrier));
+            assert_eq!([written, read], [const { Outcome::Unknown(Refusal::Deadline) }; 2]);
+            assert_eq!(node.write_timeouts.load(Ordering::Relaxed), 1);
+            let mut claimed = Vec::new();
+            while let Some(Input::Call(call)) = stalled.next(Duration::ZERO).await {
+                claimed.extend(is_write(&call.call).then(|| call.reply.claim_timeout()));
+            }
+            assert_eq!(claimed, [false]);
+        });
     }
 
-    #[tokio::test]
-    async fn an_outcome_that_precedes_the_timeout_is_returned_without_a_wake_up() {
-        let (sender, inbox) = inbox::inbox();
-        let handle = Handle::new(sender, Arc::default(), 1 << 20);
-        let busy = Outcome::NotCommitted(Refusal::Busy);
-        let respond = async {
-            let Some(Input::Call(call)) = inbox.next(Duration::ZERO).await else {
-                panic!("a call")
+    #[test]
+    fn an_outcome_that_precedes_the_timeout_is_returned_without_a_wake_up() {
+        Testbed::run(async {
+            let (sender, inbox) = inbox::inbox();
+            let handle = Handle::new(sender, Arc::default(), 1 << 20);
+            let busy = Outcome::NotCommitted(Refusal::Busy);
+            let respond = async {
+                let Some(Input::Call(call)) = inbox.next(Duration::ZERO).await else {
+                    panic!("a call")
+                };
+                assert!(call.reply.respond(busy.clone(), &mut Vec::new()));
             };
-            assert!(call.reply.respond(busy.clone(), &mut Vec::new()));
-        };
-        let call = handle.call(write(1), Duration::ZERO, None);
-        assert_eq!(tokio::join!(biased; call, respond).0, busy);
+            let call = handle.call(write(1), Duration::ZERO, None);
+            assert_eq!(tokio::join!(biased; call, respond).0, busy);
+        });
     }
 
-    #[tokio::test]
-    async fn a_call_above_the_whole_budget_is_too_large() {
-        let (sender, _stalled) = inbox::inbox();
-        let handle = Handle::new(sender, Arc::default(), 1 << 10);
-        let outcome = handle.call(write(1 << 10), Duration::ZERO, None).await;
-        assert_eq!(outcome, Outcome::NotCommitted(Refusal::TooLarge));
+    #[test]
+    fn a_call_above_the_whole_budget_is_too_large() {
+        Testbed::run(async {
+            let (sender, _stalled) = inbox::inbox();
+            let handle = Handle::new(sender, Arc::default(), 1 << 10);
+            let outcome = handle.call(write(1 << 10), Duration::ZERO, None).await;
+            assert_eq!(outcome, Outcome::NotCommitted(Refusal::TooLarge));
+        });
     }
 
-    #[tokio::test]
-    async fn batch_timeouts_under_backpressure_are_counted() {
-        let ((sender, _stalled), metrics) = (inbox::inbox(), Arc::new(Metrics::default()));
-        let (handle, outbox) = (Handle::new(sender, Arc::clone(&metrics), 0), Arc::default());
-        let within = Duration::from_millis(1);
-        let numbered = |call| NumberedCall { number: 0, call, within, steps: None };
-        let filling = vec![numbered(write(BATCH_BYTES - CALL_OVERHEAD))];
-        handle.call_all(clock::now(), filling, &outbox).await;
-        let late = [write(1), Call::Barrier, write(1)].map(numbered);
-        handle.call_all(clock::now(), late.into(), &outbox).await;
-        assert_eq!(outbox.take(Vec::new()).await.len(), 3);
-        assert_eq!(metrics.write_timeouts.load(Ordering::Relaxed), 2);
+    #[test]
+    fn batch_timeouts_under_backpressure_are_counted() {
+        Testbed::run(async {
+            let ((sender, _stalled), metrics) = (inbox::inbox(), Arc::new(Metrics::default()));
+            let (handle, outbox) = (Handle::new(sender, Arc::clone(&metrics), 0), Arc::default());
+            let within = Duration::from_millis(1);
+            let numbered = |call| NumberedCall { number: 0, call, within, steps: None };
+            let filling = vec![numbered(write(BATCH_BYTES - CALL_OVERHEAD))];
+            handle.call_all(clock::now(), filling, &outbox).await;
+            let late = [write(1), Call::Barrier, write(1)].map(numbered);
+            handle.call_all(clock::now(), late.into(), &outbox).await;
+            assert_eq!(outbox.take(Vec::new()).await.len(), 3);
+            assert_eq!(metrics.write_timeouts.load(Ordering::Relaxed), 2);
+        });
     }
 }

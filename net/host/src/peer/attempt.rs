@@ -4,9 +4,10 @@
 //! noticed quickly. The oldest attempt keeps running beside the new ones. Otherwise a peer whose round trip takes longer
 //! than that could never be reached.
 
-use super::socket::Socket;
+use super::socket;
 use crate::clock;
 use holdfast_env::{Elapsed, Pending, timeout};
+use holdfast_socket::transport::Transport;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,7 +19,7 @@ const ATTEMPT_MAX_AGE: Duration = Duration::from_secs(3);
 struct Attempt {
     address: SocketAddr,
     started: Instant,
-    socket: Pending<io::Result<Socket>>,
+    socket: Pending<io::Result<Transport>>,
 }
 
 /// The attempts that have outlasted their timeouts, at most one for each address.
@@ -37,12 +38,12 @@ impl Attempts {
         &self,
         address: SocketAddr,
         within: Duration,
-    ) -> Result<io::Result<Socket>, Elapsed> {
+    ) -> Result<io::Result<Transport>, Elapsed> {
         let mut earlier = self.lock().extract_if(.., |attempt| attempt.address == address).next();
         let mut new = Attempt {
             address,
             started: clock::instant(),
-            socket: Box::pin(Socket::connect(address)),
+            socket: Box::pin(socket::connect(address)),
         };
         let first = async {
             if let Some(attempt) = &mut earlier {

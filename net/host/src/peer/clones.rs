@@ -151,10 +151,10 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{PeerAddress, PeerTimeouts, Peers, Setup, samples};
+    use crate::peer::{Listener, PeerAddress, Peers, Setup, samples};
+    use holdfast_sim_node::testbed::Testbed;
     use std::sync::Arc;
     use std::time::Duration;
-    use tokio::net::TcpListener;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -170,36 +170,36 @@ mod tests {
     }
 
     async fn transport(name: &str, member: u64, dials: Vec<PeerAddress>) -> (Peers, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let me = samples::hello(name, member, 7);
-        let pace = PeerTimeouts {
-            connect: PATIENCE,
-            handshake: PATIENCE,
-            silent: PATIENCE,
-            ..PeerTimeouts::default()
-        };
-        let setup = Setup { listed: dials, pace, ..Setup::default() };
-        (Peers::start_with(listener, me, setup, Arc::default(), Arc::new(|_| {})), address)
+        let setup = Setup { listed: dials, ..Setup::default() };
+        let peers = Peers::new(me, setup, Arc::default(), Arc::new(|_| {}));
+        peers.start_on(listener);
+        (peers, address)
     }
 
-    #[tokio::test]
-    async fn dialled_clone_is_rejected_while_the_original_responds() {
-        let (_member, first) = transport("n2", 2, Vec::new()).await;
-        let (_clone, second) = transport("n2", 2, Vec::new()).await;
-        let listed = PeerAddress { name: "n2".into(), address: first.clone() };
-        let (n1, _) = transport("n1", 1, vec![listed]).await;
-        let connected = async {
-            while n1.shared.processes.connected().is_empty() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(PATIENCE, connected).await.expect("the member connects");
-        let peer = n1.shared.peer("n2").expect("it is dialled");
-        let rejected =
-            dial::open_unless_clone(&n1.shared, &peer, &second, SendLane::Bulk).await.err();
-        let why = rejected.expect("it is refused").to_string();
-        assert!(why.contains("n2 runs already"), "{why}");
-        assert!(dial::open_unless_clone(&n1.shared, &peer, &first, SendLane::Bulk).await.is_ok());
+    #[test]
+    fn dialled_clone_is_rejected_while_the_original_responds() {
+        Testbed::run(async {
+            let (_member, first) = transport("n2", 2, Vec::new()).await;
+            let (_clone, second) = transport("n2", 2, Vec::new()).await;
+            let listed = PeerAddress { name: "n2".into(), address: first.clone() };
+            let (n1, _) = transport("n1", 1, vec![listed]).await;
+            let connected = async {
+                while n1.shared.processes.connected().is_empty() {
+                    holdfast_env::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            timeout(PATIENCE, connected).await.expect("the member connects");
+            let peer = n1.shared.peer("n2").expect("it is dialled");
+            let rejected =
+                dial::open_unless_clone(&n1.shared, &peer, &second, SendLane::Bulk).await.err();
+            let why = rejected.expect("it is refused").to_string();
+            assert!(why.contains("n2 runs already"), "{why}");
+            assert!(
+                dial::open_unless_clone(&n1.shared, &peer, &first, SendLane::Bulk).await.is_ok()
+            );
+        });
     }
 }

@@ -8,7 +8,7 @@ use super::clones::Process;
 use super::fault::PeerFault;
 use super::remote::Peer;
 use super::session::{self, Admission, HandshakeResult};
-use super::socket::{self, Socket, WRITE_TIMEOUT};
+use super::socket::{self, WRITE_TIMEOUT};
 use super::{PeerEvent, Shared, has_cluster};
 use crate::clock;
 use crate::metrics::labels::Dropped;
@@ -23,6 +23,7 @@ use holdfast_env as env;
 use holdfast_env::timeout;
 use holdfast_env::{Connection, Reader, Writer};
 use holdfast_socket::address::HostPort;
+use holdfast_socket::transport::Transport;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -133,7 +134,7 @@ async fn connect(
     shared: &Shared,
     peer: &Peer,
     target: DialTarget<'_>,
-) -> Result<(Socket, SocketAddr), PeerFault> {
+) -> Result<(Transport, SocketAddr), PeerFault> {
     let within = shared.setup.pace.connect;
     let mut fault = PeerFault::NoAddress;
     let addresses = match target.at {
@@ -227,20 +228,17 @@ async fn start_tls(
     shared: &Shared,
     peer: &Peer,
     target: DialTarget<'_>,
-    stream: Socket,
+    stream: Transport,
 ) -> Result<Connection, PeerFault> {
     let security = shared.setup.security.as_ref().filter(|security| security.covers_peers());
-    let (security, stream) = match (security, stream) {
-        (Some(security), Socket::Tcp(stream)) => (security, stream),
-        (_, stream) => return Ok(stream.plain()),
-    };
+    let Some(security) = security else { return Ok(socket::connection(stream)) };
     let host =
         HostPort::parse(target.address).map_or_else(|_| target.address.to_owned(), |at| at.host);
     let subject = format!("{} (TLS)", peer.name);
-    match security.dial_peer(&host, &peer.name, stream).await {
+    match security.dial_peer(&host, &peer.name, stream.into_tcp()?).await {
         Ok(stream) => {
             shared.log_limiter.clear(&subject);
-            Ok(socket::connection(stream))
+            Ok(socket::connection(Transport::Real(stream)))
         }
         Err(e) if security.may_be_plain(&e) => {
             let (stream, _) = connect(shared, peer, target).await?;
@@ -248,7 +246,7 @@ async fn start_tls(
             if shared.log_limiter.is_news(&subject, &text) {
                 tracing::warn!(peer = %peer.name, "{text}");
             }
-            Ok(stream.plain())
+            Ok(socket::connection(stream))
         }
         Err(e) => Err(e.into()),
     }

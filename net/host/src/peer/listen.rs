@@ -5,7 +5,7 @@ use super::envelope::WireLane;
 use super::fault::PeerFault;
 use super::frames::read_message_frame;
 use super::session::{self, Admission, HandshakeResult};
-use super::socket::{self, Listener, Socket};
+use super::socket;
 use super::{PeerEvent, Shared};
 use crate::tls::{HANDSHAKE, TlsFailure};
 use crate::wording::{Advice, FrontEnd};
@@ -16,6 +16,7 @@ use holdfast_consensus::wire::{Frame, FrameError, decode_message};
 use holdfast_env as env;
 use holdfast_env::Connection;
 use holdfast_env::timeout;
+use holdfast_socket::transport::{Listener, Transport};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,7 @@ pub(super) async fn accept_loop(shared: Arc<Shared>, listener: Listener) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, stream: Socket, from: IpAddr, permit: OwnedSemaphorePermit) {
+async fn serve(shared: Arc<Shared>, stream: Transport, from: IpAddr, permit: OwnedSemaphorePermit) {
     let mut subject = from.to_string();
     let mut receiving_stopped = shared.receiving_stopped.subscribe();
     let end = tokio::select! {
@@ -74,21 +75,21 @@ async fn serve(shared: Arc<Shared>, stream: Socket, from: IpAddr, permit: OwnedS
 
 async fn connection(
     shared: &Arc<Shared>,
-    stream: Socket,
+    stream: Transport,
     from: IpAddr,
     permit: OwnedSemaphorePermit,
     subject: &mut String,
 ) -> Result<(), PeerFault> {
-    let stream = stream.prepared()?;
+    let stream = socket::prepared(stream)?;
     let mut generation = shared.generation.subscribe();
     let token = shared.setup.token.as_ref();
     let exchange = async {
-        let mut stream = match (&shared.setup.security, stream) {
-            (Some(security), Socket::Tcp(stream)) => {
-                socket::connection(security.accept_peer(stream, shared.front_end()).await?)
+        let mut stream = socket::connection(match &shared.setup.security {
+            Some(security) => {
+                Transport::Real(security.accept_peer(stream.into_tcp()?, shared.front_end()).await?)
             }
-            (_, stream) => stream.plain(),
-        };
+            None => stream,
+        });
         let handshake = session::listener(
             &mut stream,
             token,

@@ -288,7 +288,8 @@ impl Shared {
 pub(super) mod tests {
     use super::*;
     use crate::peer::{PeerTimeouts, Peers, Setup, samples};
-    use tokio::time::timeout;
+    use holdfast_env::timeout;
+    use holdfast_sim_node::testbed::Testbed;
 
     /// Returns a connected peer.
     pub(crate) fn known_peer(name: &str, member: u64, cluster: u128) -> KnownPeer {
@@ -335,44 +336,51 @@ pub(super) mod tests {
         assert_eq!(replacement_of(&me, at(9, true), &new, Index(4)), None);
     }
 
-    #[tokio::test]
-    async fn removed_leader_is_notified_only_after_its_transfer() {
-        let (removed, successor) = (MemberId(2), MemberId(3));
-        let pace = PeerTimeouts { silent: Duration::from_secs(3600), ..PeerTimeouts::default() };
-        let (me, setup) = (samples::hello("n1", 1, 7), Setup { pace, ..Setup::default() });
-        let peers = Peers::new(me, setup, Arc::default(), Arc::new(|_| {}));
-        let mut notified =
-            std::pin::pin!(peers.shared.wait_until_outdated(Admission::Admitted, removed));
-        let mut is_notified = async |within| timeout(within, &mut notified).await.is_ok();
-        peers.led_by(Some(removed));
-        assert!(!is_notified(TRANSFER_POLL_INTERVAL).await);
-        let rest = Membership::of_voters([(MemberId(1), "n1".into()), (successor, "n3".into())]);
-        let settled = Configured { at: Index(9), committed: true, named: Index(9) };
-        peers.present_member(settled, |me| me.membership = rest);
-        assert!(!is_notified(4 * TRANSFER_POLL_INTERVAL).await, "the transfer is in progress");
-        peers.led_by(None);
-        assert!(
-            !is_notified(4 * TRANSFER_POLL_INTERVAL).await,
-            "its exit would start a second campaign"
-        );
-        peers.led_by(Some(successor));
-        assert!(is_notified(Duration::from_secs(60)).await);
+    #[test]
+    fn removed_leader_is_notified_only_after_its_transfer() {
+        Testbed::run(async {
+            let (removed, successor) = (MemberId(2), MemberId(3));
+            let pace =
+                PeerTimeouts { silent: Duration::from_secs(3600), ..PeerTimeouts::default() };
+            let (me, setup) = (samples::hello("n1", 1, 7), Setup { pace, ..Setup::default() });
+            let peers = Peers::new(me, setup, Arc::default(), Arc::new(|_| {}));
+            let mut notified =
+                std::pin::pin!(peers.shared.wait_until_outdated(Admission::Admitted, removed));
+            let mut is_notified = async |within| timeout(within, &mut notified).await.is_ok();
+            peers.led_by(Some(removed));
+            assert!(!is_notified(TRANSFER_POLL_INTERVAL).await);
+            let rest =
+                Membership::of_voters([(MemberId(1), "n1".into()), (successor, "n3".into())]);
+            let settled = Configured { at: Index(9), committed: true, named: Index(9) };
+            peers.present_member(settled, |me| me.membership = rest);
+            assert!(!is_notified(4 * TRANSFER_POLL_INTERVAL).await, "the transfer is in progress");
+            peers.led_by(None);
+            assert!(
+                !is_notified(4 * TRANSFER_POLL_INTERVAL).await,
+                "its exit would start a second campaign"
+            );
+            peers.led_by(Some(successor));
+            assert!(is_notified(Duration::from_secs(60)).await);
+        });
     }
 
-    #[tokio::test]
-    async fn leader_that_only_an_old_snapshot_omits_stays_connected() {
-        let (me, leader) = (samples::hello("n1", 1, 7), MemberId(2));
-        let peers = Peers::new(me, Setup::default(), Arc::default(), Arc::new(|_| {}));
-        let mut closed =
-            std::pin::pin!(peers.shared.wait_until_outdated(Admission::Admitted, leader));
-        peers.led_by(Some(leader));
-        for size in [1, 2] {
-            assert!(timeout(Duration::ZERO, &mut closed).await.is_err());
-            let members =
-                Membership::of_voters((1..=size).map(|id| (MemberId(id), format!("n{id}"))));
-            let configured = Configured { at: Index(size), committed: true, named: Index(size) };
-            peers.present_member(configured, |me| me.membership = members);
-        }
-        assert!(timeout(2 * peers.shared.setup.pace.silent, closed).await.is_err());
+    #[test]
+    fn leader_that_only_an_old_snapshot_omits_stays_connected() {
+        Testbed::run(async {
+            let (me, leader) = (samples::hello("n1", 1, 7), MemberId(2));
+            let peers = Peers::new(me, Setup::default(), Arc::default(), Arc::new(|_| {}));
+            let mut closed =
+                std::pin::pin!(peers.shared.wait_until_outdated(Admission::Admitted, leader));
+            peers.led_by(Some(leader));
+            for size in [1, 2] {
+                assert!(timeout(Duration::ZERO, &mut closed).await.is_err());
+                let members =
+                    Membership::of_voters((1..=size).map(|id| (MemberId(id), format!("n{id}"))));
+                let configured =
+                    Configured { at: Index(size), committed: true, named: Index(size) };
+                peers.present_member(configured, |me| me.membership = members);
+            }
+            assert!(timeout(2 * peers.shared.setup.pace.silent, closed).await.is_err());
+        });
     }
 }

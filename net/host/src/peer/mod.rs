@@ -41,7 +41,7 @@ pub(crate) use members::tests::known_peer;
 #[deprecated(note = "renamed to `KnownPeer`")]
 pub type Acquaintance = KnownPeer;
 #[doc(hidden)]
-pub use socket::Listener;
+pub use holdfast_socket::transport::Listener;
 pub use table::Seen;
 
 use crate::clock;

@@ -38,6 +38,9 @@ impl Resolver {
         if let Ok(address) = address.parse() {
             return Ok(vec![address]);
         }
+        if !holdfast_env::has_threads() {
+            return Ok(holdfast_socket::transport::resolve(address).await?);
+        }
         let cached = || {
             let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
             (last.0 == address).then(|| last.1.clone())

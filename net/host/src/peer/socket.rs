@@ -1,11 +1,11 @@
 //! The sockets between peers, real or simulated.
 
-use holdfast_env::{self as env, Connection, Pending};
-use holdfast_socket::stream::Stream;
+use holdfast_env::Connection;
+use holdfast_socket::transport::Transport;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 /// A connection is closed if the peer accepts no data for this duration, because the queued
 /// messages are stale by then. On Linux it is also the TCP user timeout, as a fallback for
@@ -32,76 +32,17 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// A connection before its TLS handshake.
-pub(super) enum Socket {
-    Tcp(TcpStream),
-    /// A simulation has no TLS.
-    Simulated(Connection),
+pub(super) async fn connect(address: SocketAddr) -> io::Result<Transport> {
+    prepared(Transport::connect(&address.to_string()).await?)
 }
 
-impl Socket {
-    pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
-        match env::simulation() {
-            Some(simulation) => simulation.connect(address).await.map(Self::Simulated),
-            None => Self::Tcp(TcpStream::connect(address).await?).prepared(),
-        }
-    }
-
-    /// Sets the options that every connection between peers has.
-    pub(super) fn prepared(self) -> io::Result<Self> {
-        if let Self::Tcp(stream) = &self {
-            prepare(stream)?;
-        }
-        Ok(self)
-    }
-
-    /// The connection without TLS.
-    pub(super) fn plain(self) -> Connection {
-        match self {
-            Self::Tcp(stream) => connection(Stream::Plain(stream)),
-            Self::Simulated(connection) => connection,
-        }
-    }
+/// Sets the options that every connection between peers has.
+pub(super) fn prepared(stream: Transport) -> io::Result<Transport> {
+    stream.socket().map_or(Ok(()), prepare)?;
+    Ok(stream)
 }
 
-pub(super) fn connection(stream: Stream) -> Connection {
+pub(super) fn connection(stream: Transport) -> Connection {
     let (reading, writing) = stream.into_split();
-    tokio::io::join(Box::new(reading), Box::new(writing))
-}
-
-/// Where peers connect.
-#[doc(hidden)]
-pub enum Listener {
-    /// A socket.
-    Tcp(TcpListener),
-    /// See [`env::Simulation::listen`].
-    Simulated(Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync>),
-}
-
-impl From<TcpListener> for Listener {
-    fn from(listener: TcpListener) -> Self {
-        Self::Tcp(listener)
-    }
-}
-
-impl Listener {
-    /// Moves the socket to the current runtime.
-    pub(crate) fn reregistered(self) -> io::Result<Self> {
-        match self {
-            Self::Tcp(listener) => TcpListener::from_std(listener.into_std()?).map(Self::Tcp),
-            simulated @ Self::Simulated(_) => Ok(simulated),
-        }
-    }
-
-    pub(super) async fn accept(&self) -> io::Result<(Socket, SocketAddr)> {
-        match self {
-            Self::Tcp(listener) => {
-                listener.accept().await.map(|(stream, from)| (Socket::Tcp(stream), from))
-            }
-            Self::Simulated(accept) => {
-                let (connection, from) = accept().await;
-                Ok((Socket::Simulated(connection), from))
-            }
-        }
-    }
+    tokio::io::join(reading, writing)
 }

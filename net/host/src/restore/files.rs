@@ -43,7 +43,7 @@ fn temporary_file(data_dir: &Path) -> io::Result<RealFile> {
         let disk = holdfast_env::open_disk(&dir)?;
         disk.create_private(&name).and_then(|file| disk.unlink(&name).map(|()| file))
     };
-    match std::env::var_os("TMPDIR") {
+    match holdfast_env::process::var_os("TMPDIR") {
         Some(dir) => create(dir.into()),
         None => create("/var/tmp".into())
             .or_else(|_| create("/tmp".into()))

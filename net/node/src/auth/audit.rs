@@ -19,6 +19,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+const DONE_FILE: &str = "audit.jsonl";
+const REJECTED_FILE: &str = "refused.jsonl";
 /// The capacity of the write queue. Excess lines are dropped with a warning, so requests never wait
 /// for the disk.
 const LINES_MAX: usize = 4096;
@@ -105,30 +107,34 @@ struct Line<'a> {
 pub(super) struct Audit {
     node: String,
     log_limiter: LogLimiter,
-    /// `None` in a simulation, which has no thread to write the files.
-    lines: Option<SyncSender<(bool, Vec<u8>)>>,
+    dir: PathBuf,
+    lines: SyncSender<(bool, Vec<u8>)>,
     /// The number of those lines that are about rejected requests.
     rejections: Arc<AtomicUsize>,
 }
 
 impl Audit {
     pub(super) fn new(node: &str, dir: &Path) -> io::Result<Self> {
-        let audit_file = |name: &str| AuditFile { path: dir.join(name), open: None };
-        let (done, rejected) = (audit_file("audit.jsonl"), audit_file("refused.jsonl"));
+        let done = AuditFile { path: dir.join(DONE_FILE), open: None };
+        let rejected = AuditFile { path: dir.join(REJECTED_FILE), open: None };
         let (lines, written) = sync_channel(LINES_MAX);
         let rejections = Arc::new(AtomicUsize::new(0));
         let queued = Arc::clone(&rejections);
         let write = move || write_loop(&written, &queued, done, rejected);
-        let lines = env::has_threads().then_some(lines);
-        if lines.is_some() {
+        if env::has_threads() {
             std::thread::Builder::new().name("holdfast-audit".to_owned()).spawn(write)?;
         }
-        Ok(Self { node: node.to_owned(), log_limiter: LogLimiter::default(), lines, rejections })
+        Ok(Self {
+            node: node.to_owned(),
+            log_limiter: LogLimiter::default(),
+            dir: dir.to_owned(),
+            lines,
+            rejections,
+        })
     }
 
     /// Queues a line for a completed or rejected operation.
     pub(super) fn record(&self, event: &AuditEvent<'_>) {
-        let Some(lines) = &self.lines else { return };
         let at = crate::stderr::timestamp();
         let AuditEvent { who, from, did, detail, outcome } = *event;
         let (did, detail) = (masked(did), masked(detail));
@@ -138,8 +144,12 @@ impl Audit {
         let mut line = serde_json::to_vec(&line).unwrap_or_default();
         line.push(b'\n');
         let was_done = matches!(outcome, "done" | "interrupted");
+        if let Some(simulation) = env::simulation() {
+            let file = if was_done { DONE_FILE } else { REJECTED_FILE };
+            return simulation.append(&self.dir.join(file), &line);
+        }
         let has_room = was_done || self.rejections.fetch_add(1, Ordering::Relaxed) < REJECTIONS_MAX;
-        if has_room && lines.try_send((was_done, line)).is_ok() {
+        if has_room && self.lines.try_send((was_done, line)).is_ok() {
             return;
         }
         self.rejections.fetch_sub(usize::from(!was_done), Ordering::Relaxed);
@@ -244,7 +254,8 @@ mod tests {
     fn rejections_leave_room_for_completed_requests() {
         let (lines, queued) = sync_channel(LINES_MAX);
         let (node, log_limiter) = ("n1".to_owned(), LogLimiter::default());
-        let audit = Audit { node, log_limiter, lines: Some(lines), rejections: Arc::default() };
+        let audit =
+            Audit { node, log_limiter, dir: PathBuf::new(), lines, rejections: Arc::default() };
         let event =
             AuditEvent { who: "bob", from: None, did: "a", detail: "", outcome: "forbidden" };
         (0..LINES_MAX).for_each(|_| audit.record(&event));

@@ -7,6 +7,7 @@ use holdfast_fsm::Command;
 use holdfast_fsm::command::{AbortMove, CompleteMove};
 use holdfast_fsm::records::{STREAMS_PREFIX, TOPICS_PREFIX};
 use holdfast_fsm::rules::{KV_LIFETIMES, KV_RESERVED};
+use holdfast_socket::transport::Transport;
 use std::net::IpAddr;
 
 /// The authenticated identity of a caller.
@@ -209,10 +210,11 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin of a connection.
-    pub fn of(stream: &tokio::net::TcpStream) -> Self {
+    pub fn of(stream: &Transport) -> Self {
         let ip =
             |at: std::io::Result<std::net::SocketAddr>| at.ok().map(|at| at.ip().to_canonical());
-        let (address, own) = (ip(stream.peer_addr()), ip(stream.local_addr()));
+        let address = ip(stream.peer_addr());
+        let own = stream.socket().and_then(|socket| ip(socket.local_addr()));
         let is_local = address.is_some_and(|address| address.is_loopback() || Some(address) == own);
         Self { address, is_local }
     }

@@ -46,7 +46,7 @@ impl Environment {
     /// The first variable with an invalid value.
     #[doc(hidden)]
     pub fn read() -> Result<Self, ConfigError> {
-        Self::of(std::env::vars_os())
+        Self::of(holdfast_env::process::vars_os())
     }
 
     fn of(vars: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Self, ConfigError> {

@@ -64,6 +64,12 @@ impl Checked {
         peer_listener: TcpListener,
         reload_on_sighup: bool,
     ) -> Result<Running, NodeError> {
+        self.builder(config, reload_on_sighup).start(peer_listener)
+    }
+
+    /// The builder that [`Checked::start`] uses.
+    #[doc(hidden)]
+    pub fn builder(self, config: Config, reload_on_sighup: bool) -> NodeBuilder {
         NodeBuilder { reload_on_sighup, ..Node::builder(config) }
             .snapshot_policy(self.snapshot_policy())
             .security(self.security)
@@ -72,7 +78,6 @@ impl Checked {
             .memory_budget(self.tables.memory.budget)
             .disk_budget(self.tables.disk.budget)
             .remote_key_file(self.tables.remotes.key_file)
-            .start(peer_listener)
     }
 }
 
@@ -137,6 +142,7 @@ impl NodeBuilder {
             // A simulation uses less, so that a small state reaches the limits.
             Some(budget) if holdfast_env::simulation().is_some() => budget,
             Some(budget) => budget.max(memory::BUDGET_MIN),
+            None if holdfast_env::simulation().is_some() => MemoryShares::LARGE_BUDGET,
             None => memory::default_budget(memory::available("/".as_ref())),
         };
         self.snapshot_policy.max_log_entries =

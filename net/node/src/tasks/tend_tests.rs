@@ -1,22 +1,24 @@
-//! Automatic replacement and placement passes on real nodes. Only the passing of time is simulated.
+//! Automatic replacement and placement passes on whole nodes.
 
 use super::*;
 use crate::config::Settings;
 use crate::node::passes::Pass;
 use crate::node::rules::{Rules, replace_key};
-use crate::startup::Running;
 use crate::store;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_controller::passes::Earlier;
 use holdfast_controller::records::Codec;
 use holdfast_controller::{Context, Event, Step};
+use holdfast_env::process::Process;
+use holdfast_env::{self as env, clock};
 use holdfast_fsm::Command;
+use holdfast_sim_node::testbed::{Child, Testbed, block_on};
+use holdfast_socket::transport::Listener;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::Instant;
-use tokio::net::TcpListener;
-use tokio::runtime::{Builder, Runtime};
+use std::rc::Rc;
+use tokio::sync::oneshot;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const SILENCE_S: u64 = 600;
@@ -43,52 +45,53 @@ impl Duty for FastForward {
     }
 }
 
-/// A node with threads of its own, so that its connections end with it.
+/// A node in a process of its own, so that its connections end with it.
 struct Machine {
-    running: Running,
+    node: Arc<Node>,
     peer: SocketAddr,
-    runtime: Runtime,
+    process: Rc<Child>,
 }
 
 impl Machine {
     /// Starts an empty node, which bootstraps a cluster or waits to join that of `first`.
     fn start(dir: &Path, name: &str, first: Option<&Self>) -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.expect("a runtime");
-        let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+        let listener = block_on(Listener::bind((Ipv4Addr::LOCALHOST, 0).into()));
         let listener = listener.expect("a free port");
         let peer = listener.local_addr().expect("bound");
         let (state, n1) = first.map_or(("new", peer), |first| ("existing", first.peer));
-        // The test uses the first node, which must stay leader on a busy machine.
         let text = format!(
             "name = '{name}'\npeer_addr = '{peer}'\ncluster_state = '{state}'\nsegment_bytes = 65536\n\
-             election_min_ms = 600\ninitial_members = [{{ name = 'n1', peer = '{n1}' }}]"
+             initial_members = [{{ name = 'n1', peer = '{n1}' }}]"
         );
         let settings: Settings = toml::from_str(&text).expect("settings");
         let home = tempfile::tempdir_in(dir).expect("a directory").keep();
         let config = Settings { data_dir: Some(home), ..settings }.validate().expect("valid");
-        let running = runtime
-            .block_on(async { crate::node::Node::builder(config).start(listener) })
-            .expect("started");
-        Self { running, peer, runtime }
+        let (report, started) = oneshot::channel();
+        let process = Child::spawn(Process::default(), async move {
+            let running = Node::builder(config).start_on(listener).expect("started");
+            assert!(report.send(Arc::clone(&running.node)).is_ok());
+            running.join().await.expect("an orderly end");
+            0
+        });
+        Self { node: block_on(started).expect("started"), peer, process }
     }
 
     fn member(&self) -> MemberId {
-        self.running.node.member()
+        self.node.member()
     }
 
     fn end(self) {
-        self.running.node.stop();
-        self.runtime.block_on(self.running.join()).expect("an orderly end");
+        self.node.stop();
+        assert_eq!(self.process.wait(), Some(0));
     }
 
     fn replica(&self) -> ReplicaStatus {
-        until(|| self.running.node.published().replica.clone())
+        until(|| self.node.published().replica.clone())
     }
 
     fn fulfil(&self, request: &MembershipRequest) {
         until(|| {
-            let end = self.runtime.block_on(self.running.node.fulfil(request.clone(), TIMEOUT));
+            let end = block_on(self.node.fulfil(request.clone(), TIMEOUT));
             matches!(end, MembershipOutcome::Done { .. }).then_some(())
         });
     }
@@ -96,10 +99,10 @@ impl Machine {
     /// Returns the change that a fresh instance of the duty requests in its first poll.
     fn change(&self, lost: MemberId) -> Option<Change> {
         let duty = FastForward { duty: AutoMembership::default(), lost, skipped: 0 };
-        let mut runner = Runner::new(&self.running.node, duty);
-        self.runtime.block_on(runner.run());
+        let mut runner = Runner::new(&self.node, duty);
+        block_on(runner.run());
         runner.respond(());
-        match self.runtime.block_on(runner.run()).expect("the node runs") {
+        match block_on(runner.run()).expect("the node runs") {
             Request::Change(change) => Some(change),
             Request::PreferLeaders(_) => None,
         }
@@ -107,18 +110,19 @@ impl Machine {
 }
 
 fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
+    let started = clock::instant();
     loop {
         if let Some(value) = attempt() {
             return value;
         }
-        assert!(started.elapsed() < DEADLINE, "not within {DEADLINE:?}");
-        std::thread::sleep(Duration::from_millis(20));
+        assert!(clock::since(started) < DEADLINE, "not within {DEADLINE:?}");
+        block_on(env::sleep(Duration::from_millis(20)));
     }
 }
 
 #[test]
 fn two_lost_members_are_replaced_in_turn() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let n1 = Machine::start(dir.path(), "n1", None);
     let empty = |name| Machine::start(dir.path(), name, Some(&n1));
@@ -127,9 +131,9 @@ fn two_lost_members_are_replaced_in_turn() {
         n1.fulfil(&MembershipRequest::Join { name: name.into(), votes: true });
         machine
     });
-    let node = &n1.running.node;
+    let node = &n1.node;
     let rules = Rules { replace_after_s: Some(SILENCE_S), ..Rules::default() }.encode();
-    assert!(n1.runtime.block_on(replace_key(node, Rules::KEY.into(), None, rules.into())));
+    assert!(block_on(replace_key(node, Rules::KEY.into(), None, rules.into())));
     let is_connected =
         |member| node.peers().acquaintances().get(&member).is_some_and(|peer| peer.connections > 0);
 
@@ -139,7 +143,7 @@ fn two_lost_members_are_replaced_in_turn() {
     n3.end();
     until(|| {
         if let Some(change) = n1.change(lost) {
-            n1.runtime.block_on(request_change(node, change, &LogLimiter::default()));
+            block_on(request_change(node, change, &LogLimiter::default()));
         }
         let members = n1.replica().membership;
         (members.is_voter(new_n3.member()) && !members.is_voter(lost)).then_some(())
@@ -156,14 +160,15 @@ fn two_lost_members_are_replaced_in_turn() {
 
 #[test]
 fn pass_of_a_deposed_leader_does_not_reach_its_successor() {
+    let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let n1 = Machine::start(dir.path(), "n1", None);
     let n2 = Machine::start(dir.path(), "n2", Some(&n1));
     n1.fulfil(&MembershipRequest::Join { name: "n2".into(), votes: true });
-    let (node, command) = (&n1.running.node, Command::KvDelete { key: "k".into() });
+    let (node, command) = (&n1.node, Command::KvDelete { key: "k".into() });
     let pass = Pass::start(node, n1.replica().hard.term);
     let propose = || {
-        n1.runtime.block_on(store::propose_in(
+        block_on(store::propose_in(
             node,
             &pass,
             &holdfast_controller::Proposal::Command(command.clone()),
@@ -172,7 +177,7 @@ fn pass_of_a_deposed_leader_does_not_reach_its_successor() {
     };
     propose().expect("it leads the term");
     until(|| {
-        n1.runtime.block_on(node.transfer(n2.member(), TIMEOUT));
+        block_on(node.transfer(n2.member(), TIMEOUT));
         n1.replica().leader.filter(|leader| *leader == n2.member())
     });
     assert_eq!(propose().expect_err("the term has ended").may_commit, Some(false));

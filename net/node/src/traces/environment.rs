@@ -10,7 +10,7 @@ use opentelemetry_sdk::trace::Sampler;
 const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
 
 fn variable(name: &str) -> Option<String> {
-    let value = std::env::var_os(name)?.to_string_lossy().trim().to_owned();
+    let value = holdfast_env::process::var_os(name)?.to_string_lossy().trim().to_owned();
     (!value.is_empty()).then_some(value)
 }
 

@@ -19,6 +19,7 @@ use axum::http::{HeaderMap, HeaderName, Method};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use holdfast_env::clock;
 use holdfast_node::auth::PresentedCredentials;
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::condition::Admission;
@@ -30,7 +31,7 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Arc;
 use std::task::{Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -198,7 +199,7 @@ impl Call {
         contact_timeout: Duration,
     ) -> Result<Context> {
         let (api, ending) = (Arc::clone(&self.api), self.ending());
-        if self.requires_leader && api.service.has_lost_leader(Instant::now()) {
+        if self.requires_leader && api.service.has_lost_leader(clock::instant()) {
             return Err(NO_LEADER);
         }
         // A stale replica may have missed that history was enabled, and clients do not retry that error.
@@ -210,7 +211,7 @@ impl Call {
     /// Chooses the status for the error of a stream that starts now.
     fn ending(&self) -> impl Fn(Status) -> Status + use<> {
         let (api, requires_leader, opened) =
-            (Arc::clone(&self.api), self.requires_leader, Instant::now());
+            (Arc::clone(&self.api), self.requires_leader, clock::instant());
         move |why| why.ending_stream(requires_leader && api.service.has_lost_leader(opened))
     }
 

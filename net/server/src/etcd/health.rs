@@ -11,6 +11,7 @@ use crate::sending::with_common_headers;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
+use holdfast_env as env;
 use holdfast_service::mvcc::Rejection;
 use serde_json::json;
 use std::sync::Arc;
@@ -132,7 +133,7 @@ pub(super) async fn watch(mut call: Call) -> Result<Response> {
             if sent != Some(status) {
                 return Some((Ok(vec![HealthResponse { status }]), (api, service, Some(status))));
             }
-            tokio::time::sleep(WATCH_EVERY).await;
+            env::sleep(WATCH_EVERY).await;
         }
     });
     call.reply_stream(statuses).await

@@ -5,6 +5,7 @@ use super::status::{Code, NOT_SENT, Result, Status, TOO_LARGE};
 use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, stream};
+use holdfast_env as env;
 use holdfast_service::mvcc::{DEPTH_MAX, PARTS_MAX, REQUEST_BYTES_MAX, Rejection};
 use http_body_util::BodyExt;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -94,7 +95,7 @@ pub(super) async fn one(
         Ok(())
     };
     let late = |_| Code::Unavailable.with("the request did not arrive in time; nothing was done");
-    tokio::time::timeout(BODY_TIMEOUT, read).await.map_err(late)??;
+    env::timeout(BODY_TIMEOUT, read).await.map_err(late)??;
     if format == Format::Json {
         // A parsed value is far larger than its text. Base64 contains none of these characters.
         let count = |of: &[u8]| bytes.iter().filter(|byte| of.contains(byte)).count();

@@ -8,14 +8,14 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
+use holdfast_env::{sleep_until, timeout_at};
 use holdfast_host::clock;
 use holdfast_host::metrics::Rpc;
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use std::time::{Duration, Instant};
 
 /// How long a brief call lasts. That is enough for a renewal or an uncontended lock.
 const BRIEF: Duration = Duration::from_secs(2);
@@ -68,7 +68,7 @@ impl Tracker {
         mut self,
         running: impl Future<Output = Result<Response>>,
     ) -> Result<Response> {
-        let end = self.brief.map(|why| (Instant::now() + BRIEF, why));
+        let end = self.brief.map(|why| (clock::instant() + BRIEF, why));
         let result = match end {
             Some((at, why)) => timeout_at(at, running).await.unwrap_or_else(|_| Err(expired(why))),
             None => running.await,

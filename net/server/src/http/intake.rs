@@ -14,6 +14,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use holdfast_env as env;
 use holdfast_service::preconditions::Preconditions;
 use hyper::body::Body as _;
 use std::borrow::Cow;
@@ -152,7 +153,7 @@ pub(super) async fn read_body(
     if body.size_hint().lower() > max_bytes as u64 {
         return Err(larger);
     }
-    match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
+    match env::timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(e)) if is_too_long(&e) => Err(larger),
         Ok(Err(e)) => Err(ApiError::invalid(format!("the body cannot be read: {e}"))),

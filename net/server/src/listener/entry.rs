@@ -4,14 +4,13 @@
 use super::{REJECT_TIMEOUT, Shared, reject_connection};
 use crate::connection::{ConnectionState, has_changed, linger};
 use axum::http::StatusCode;
-use holdfast_client::stream::Stream;
+use holdfast_env::timeout;
 use holdfast_host::tls::{Accepted, TlsFailure};
+use holdfast_socket::transport::Transport;
 use std::io;
 use std::net::IpAddr;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 /// The response to a plaintext request where TLS is required.
 const TLS_REQUIRED: (StatusCode, &str, &str) =
@@ -22,25 +21,25 @@ impl Shared {
     /// it holds its permit, and can be evicted like an idle connection.
     pub(super) async fn handshake(
         &self,
-        stream: TcpStream,
+        stream: Transport,
         state: &ConnectionState,
         stop: &watch::Receiver<()>,
-    ) -> Option<Stream> {
-        let Some(security) = &self.security else { return Some(Stream::Plain(stream)) };
+    ) -> Option<Transport> {
+        let Some(security) = &self.security else { return Some(stream) };
         let from = stream.peer_addr().ok().map(|from| from.ip());
         let accepted = tokio::select! {
-            accepted = security.accept_http(stream) => accepted,
+            biased;
+            accepted = async { security.accept_http(stream.into_tcp()?).await } => accepted,
             _ = state.overdue() => return None,
             () = has_changed(stop.clone()) => return None,
         };
         match accepted {
-            Ok(Accepted::Stream(stream)) => return Some(stream),
+            Ok(Accepted::Stream(stream)) => return Some(Transport::Real(stream)),
             Ok(Accepted::Plain(stream)) => {
                 self.log_failure(from, &TlsFailure::error("it speaks no TLS: use https://"));
                 // The connection holds its permit until the rejection is sent.
                 let sent =
-                    timeout(REJECT_TIMEOUT, reject_connection(Stream::Plain(stream), TLS_REQUIRED))
-                        .await;
+                    timeout(REJECT_TIMEOUT, reject_connection(stream.into(), TLS_REQUIRED)).await;
                 if let Err(e) = sent.unwrap_or_else(|late| Err(late.into())) {
                     tracing::debug!("failed to send the TLS hint to a plaintext client: {e}");
                 }
@@ -66,7 +65,7 @@ impl Shared {
 
 /// Rejects a TLS handshake on a plaintext port. A plaintext error is easier to diagnose than a
 /// closed connection.
-pub(super) async fn reject_tls(stream: &mut Stream) -> io::Result<()> {
+pub(super) async fn reject_tls(stream: &mut Transport) -> io::Result<()> {
     const WHY: &str = "this port speaks no TLS: use http://";
     let response =
         crate::connection::raw_error_response(StatusCode::BAD_REQUEST, "tls_not_spoken", WHY);

@@ -1,8 +1,8 @@
 //! Divides the file descriptors of the process between client connections and the node's own files.
 
+use holdfast_socket::transport::Transport;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::os::fd::AsRawFd;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 /// An eighth of the descriptors, within these bounds, is left to the log, the store, the peers and extra connections.
@@ -19,6 +19,9 @@ pub(super) struct FileLimit(Option<u64>);
 impl FileLimit {
     /// Raises the soft limit to the hard one.
     pub(super) fn raise() -> Self {
+        if holdfast_env::simulation().is_some() {
+            return Self(None);
+        }
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             Ok(()) => Self(maximum),
@@ -48,8 +51,9 @@ impl FileLimit {
 
     /// False if the process is close to its limit, because it has more files open than were reserved. The kernel
     /// assigns the lowest free descriptor, so all below that of a new connection are in use.
-    pub(super) fn has_room_for(self, stream: &TcpStream) -> bool {
-        let in_use = u64::from(stream.as_raw_fd().unsigned_abs());
+    pub(super) fn has_room_for(self, stream: &Transport) -> bool {
+        let Some(socket) = stream.socket() else { return true };
+        let in_use = u64::from(socket.as_raw_fd().unsigned_abs());
         self.0.is_none_or(|files| in_use < files.saturating_sub(HEADROOM).max(HEADROOM / 2))
     }
 }

@@ -18,7 +18,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use holdfast_client::stream::Stream;
+use holdfast_env::{self as env, timeout};
+use holdfast_socket::transport::Transport;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
@@ -32,7 +33,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 /// A request body that records whether it was read completely.
 struct TrackedBody {
@@ -135,7 +135,7 @@ fn close(mut response: Response) -> Response {
 /// Serves one connection until it ends, times out, or `stop` changes. Requests in flight still get
 /// their responses.
 pub(super) async fn serve(
-    stream: Stream,
+    stream: Transport,
     app: App,
     state: Arc<ConnectionState>,
     stop: watch::Receiver<()>,
@@ -146,6 +146,7 @@ pub(super) async fn serve(
     // On a timeout or stop during detection, fall back to HTTP/1.1, which sees the same condition
     // and closes the connection.
     let protocol = tokio::select! {
+        biased;
         protocol = socket.detect_protocol() => protocol?,
         _ = state.overdue() => Protocol::Http1,
         _ = has_changed(stop.clone()) => Protocol::Http1,
@@ -186,15 +187,18 @@ async fn serve_http1(
         // hyper's timeout would include the idle time between requests. `ConnectionState` times the
         // two separately.
         .header_read_timeout(None)
+        // The date would come from the real clock.
+        .auto_date_header(env::simulation().is_none())
         .max_buf_size(HEAD_MAX)
         .serve_connection(TokioIo::new(socket), requests);
     let overdue = tokio::select! {
+        biased;
+        _ = stop.changed() => Some(Phase::Busy),
         ended = &mut connection => {
             log_error(ended);
             None
         }
         phase = state.overdue() => Some(phase),
-        _ = stop.changed() => Some(Phase::Busy),
     };
     if let Some(phase) = overdue.filter(|phase| *phase != Phase::Head) {
         Pin::new(&mut connection).graceful_shutdown();

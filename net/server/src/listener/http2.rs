@@ -7,6 +7,7 @@
 
 use super::app::App;
 use super::multiplex::Multiplexer;
+use super::runtime::Environment;
 use crate::connection::{
     ConnectionState, DRAIN_TIMEOUT, EVICTION_GRACE, HEAD_MAX, HEADER_TIMEOUT, LINGER, LINGER_IDLE,
     Phase, Socket, linger, log_error,
@@ -21,21 +22,20 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use holdfast_env::{self as env, clock, timeout};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http2;
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
 
 /// Concurrent requests per connection: the minimum that RFC 9113, section 6.5.2 recommends.
 const STREAMS: u32 = 100;
@@ -53,7 +53,9 @@ const PING_EVERY: Duration = Duration::from_secs(10);
 fn builder<E>(executor: E) -> http2::Builder<E> {
     let mut builder = http2::Builder::new(executor);
     builder
-        .timer(TokioTimer::new())
+        // The date would come from the real clock.
+        .auto_date_header(env::simulation().is_none())
+        .timer(Environment)
         .max_concurrent_streams(STREAMS)
         .initial_stream_window_size(REQUEST_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -121,8 +123,10 @@ impl Drop for DrainedBody {
     fn drop(&mut self) {
         let rest = self.0.take().filter(|body| !body.is_end_stream());
         // A runtime that is gone has no connections either.
-        if let (Some(body), Ok(runtime)) = (rest, Handle::try_current()) {
-            runtime.spawn(drain(body));
+        if let Some(body) = rest
+            && env::Runtime::exists()
+        {
+            env::spawn(drain(body));
         }
     }
 }
@@ -217,13 +221,15 @@ pub(super) async fn serve(
     let serving = async {
         let mut connection = builder.serve_connection(TokioIo::new(&multiplexer), requests);
         tokio::select! {
+            biased;
+            _ = stop.changed() => {}
             ended = &mut connection => return log_error(ended),
             _ = state.overdue() => {}
-            _ = stop.changed() => {}
         }
         // GOAWAY reports which requests will be served, and the client sends no more.
         Pin::new(&mut connection).graceful_shutdown();
         tokio::select! {
+            biased;
             ended = &mut connection => log_error(ended),
             () = wait_until_idle(&state) => {}
         }
@@ -239,10 +245,10 @@ pub(super) async fn serve(
 /// Returns once a closing connection has been without requests for long enough that its client
 /// could read the responses.
 async fn wait_until_idle(state: &ConnectionState) {
-    let started = Instant::now();
+    let started = clock::instant();
     loop {
         let (phase, since) = state.phase_since();
-        let idle = since.max(started).elapsed();
+        let idle = clock::since(since.max(started));
         let left = match phase {
             Phase::Busy | Phase::Sending => DRAIN_TIMEOUT,
             Phase::Closing => EVICTION_GRACE.saturating_sub(idle),
@@ -251,7 +257,7 @@ async fn wait_until_idle(state: &ConnectionState) {
         if left.is_zero() {
             return;
         }
-        tokio::time::sleep(left).await;
+        env::sleep(left).await;
     }
 }
 
@@ -266,10 +272,10 @@ pub(super) async fn reject(mut socket: Socket, error: ApiError) -> io::Result<()
         let response = with_common_headers(error.clone().into_response());
         async move { Ok::<_, Infallible>(request_info.prepare_small(response).await) }
     });
-    let mut connection =
-        builder(TokioExecutor::new()).serve_connection(TokioIo::new(&mut socket), response);
+    let mut connection = builder(Environment).serve_connection(TokioIo::new(&mut socket), response);
     // Wait for a request first. A client that gets GOAWAY earlier never sees the error.
     let ended = tokio::select! {
+        biased;
         ended = &mut connection => Some(ended),
         () = received.notified() => None,
     };

@@ -9,6 +9,7 @@ mod files;
 mod http1;
 mod http2;
 mod multiplex;
+mod runtime;
 
 use crate::binary;
 use crate::connection::{
@@ -25,12 +26,13 @@ use axum::http::StatusCode;
 use files::FileLimit;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use holdfast_client::stream::Stream;
+use holdfast_env::{self as env, clock, sleep, timeout};
 use holdfast_host::internal::LogLimiter;
 use holdfast_host::metrics::Metrics;
 use holdfast_host::tls::Security;
 use holdfast_node::node::Node;
 use holdfast_service::Service;
+use holdfast_socket::transport::{Listener, Transport};
 use rustix::net::sockopt;
 use std::collections::BTreeMap;
 use std::io;
@@ -41,7 +43,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
-use tokio::time::{sleep, timeout};
 
 /// How long an extra connection takes new requests, and how long it may then finish them.
 const EXTRA_OPEN: Duration = Duration::from_secs(2);
@@ -66,7 +67,7 @@ type Rejection = (StatusCode, &'static str, &'static str);
 
 /// A listener that serves the HTTP API.
 pub struct Server {
-    listener: TcpListener,
+    listener: Listener,
     shared: Arc<Shared>,
 }
 
@@ -99,19 +100,38 @@ impl Server {
         metrics: Arc<Metrics>,
         connections: usize,
     ) -> Self {
+        Self::router_on(listener.into(), app, metrics, connections)
+    }
+
+    /// Like [`Server::new`], with a listener that may be simulated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn router_on(
+        listener: Listener,
+        app: Router,
+        metrics: Arc<Metrics>,
+        connections: usize,
+    ) -> Self {
         Self::with(listener, Dispatch::of_router(app), None, metrics, connections)
     }
 
     /// Serves the API of a node, and the binary protocol on the same port, on at most `connections` connections.
     #[must_use]
     pub fn of(listener: TcpListener, node: &Arc<Node>, connections: usize) -> Self {
+        Self::on(listener.into(), node, connections)
+    }
+
+    /// Like [`Server::of`], with a listener that may be simulated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on(listener: Listener, node: &Arc<Node>, connections: usize) -> Self {
         let (router, metrics) = (crate::http::router(Arc::clone(node)), Arc::clone(node.metrics()));
         let app = Dispatch::of_node(router, Service::new(Arc::clone(node)));
         Self::with(listener, app, Some(Arc::clone(node)), metrics, connections)
     }
 
     fn with(
-        listener: TcpListener,
+        listener: Listener,
         dispatch: Dispatch,
         node: Option<Arc<Node>>,
         metrics: Arc<Metrics>,
@@ -143,6 +163,13 @@ impl Server {
     /// Serves the same API on another listener. Both listeners share one connection limit.
     #[must_use]
     pub fn beside(&self, listener: TcpListener) -> Self {
+        self.also_on(listener.into())
+    }
+
+    /// Like [`Server::beside`], with a listener that may be simulated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn also_on(&self, listener: Listener) -> Self {
         Self { listener, shared: Arc::clone(&self.shared) }
     }
 
@@ -152,8 +179,9 @@ impl Server {
         let log_limiter = LogLimiter::default();
         loop {
             let accepted = tokio::select! {
-                accepted = self.accept(&stopped) => accepted,
+                biased;
                 _ = &mut stop => break,
+                accepted = self.accept(&stopped) => accepted,
             };
             match accepted {
                 Ok(()) => {}
@@ -184,10 +212,10 @@ impl Server {
         tokio::select! {
             biased;
             Ok(permit) = Arc::clone(&shared.permits).acquire_owned(), if has_room => {
-                tokio::spawn(Arc::clone(shared).serve(stream, permit, stop));
+                env::spawn(Arc::clone(shared).serve(stream, permit, stop));
             }
             Ok(extra) = Arc::clone(&shared.extras).acquire_owned() => {
-                tokio::spawn(Arc::clone(shared).overflow(stream, extra, stop));
+                env::spawn(Arc::clone(shared).overflow(stream, extra, stop));
             }
             () = sleep(EXTRA_WITHIN) => shared.limits.count_rejection(),
         }
@@ -198,7 +226,7 @@ impl Server {
 impl Shared {
     async fn serve(
         self: Arc<Self>,
-        stream: TcpStream,
+        stream: Transport,
         permit: OwnedSemaphorePermit,
         stop: watch::Receiver<()>,
     ) {
@@ -213,12 +241,12 @@ impl Shared {
     /// polls it, and `--release` barely optimises that of the command line.
     fn run_connection(
         &self,
-        stream: TcpStream,
+        stream: Transport,
         allowance: Arc<Allowance>,
         state: Arc<ConnectionState>,
         stop: watch::Receiver<()>,
     ) -> BoxFuture<'_, ()> {
-        if let Err(e) = configure(&stream) {
+        if let Some(Err(e)) = stream.socket().map(configure) {
             tracing::debug!("failed to set the TCP options of an HTTP connection: {e}");
         }
         let from = stream.peer_addr().ok().map(|from| from.ip());
@@ -237,7 +265,7 @@ impl Shared {
     /// Gives a connection the permit of an idle one, or else serves it as an extra connection.
     async fn overflow(
         self: Arc<Self>,
-        stream: TcpStream,
+        stream: Transport,
         _extra: OwnedSemaphorePermit,
         stop: watch::Receiver<()>,
     ) {
@@ -245,7 +273,7 @@ impl Shared {
             // That frees a descriptor for the next connection.
             self.evict_longest_idle();
         } else if let Some(permit) = self.acquire_by_eviction().await {
-            tokio::spawn(self.serve(stream, permit, stop));
+            env::spawn(self.serve(stream, permit, stop));
             return;
         }
         let (allowance, state) =
@@ -253,6 +281,7 @@ impl Shared {
         let (close, closing) = watch::channel(());
         let expired = async {
             tokio::select! {
+                biased;
                 () = sleep(EXTRA_OPEN) => {}
                 () = has_changed(stop) => {}
             }
@@ -262,7 +291,7 @@ impl Shared {
         let displaced = async {
             while self.extras.available_permits() > 0
                 || allowance.is_active()
-                || state.phase_since().1.elapsed() < EXTRA_SILENT
+                || clock::since(state.phase_since().1) < EXTRA_SILENT
             {
                 sleep(EXTRA_SILENT / 4).await;
             }
@@ -298,7 +327,7 @@ impl Shared {
 /// Sends an error and closes the connection. It reads the request first, because clients treat an
 /// unsolicited response as a protocol error.
 pub(super) async fn reject_connection(
-    stream: Stream,
+    stream: Transport,
     (status, code, why): Rejection,
 ) -> io::Result<()> {
     let mut socket = Socket::new(stream, Arc::new(ConnectionState::new()));
@@ -376,35 +405,39 @@ fn is_connection_error(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_sim_node::testbed::Testbed;
     use tokio::sync::Notify;
 
-    #[tokio::test]
-    async fn listeners_share_one_connection_limit() {
-        let listener = || async { TcpListener::bind("127.0.0.1:0").await.expect("a free port") };
-        let (one, two) = (listener().await, listener().await);
-        let at = [&one, &two].map(|listener| listener.local_addr().expect("bound"));
-        // The first request never completes, so its connection keeps the only permit.
-        let received = Arc::new(Notify::new());
-        let notifier = Arc::clone(&received);
-        let app = Router::new().fallback(move || {
-            notifier.notify_one();
-            std::future::pending::<()>()
+    #[test]
+    fn listeners_share_one_connection_limit() {
+        Testbed::run(async {
+            let listener =
+                || async { Listener::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port") };
+            let (one, two) = (listener().await, listener().await);
+            let at = [&one, &two].map(|listener| listener.local_addr().expect("bound"));
+            // The first request never completes, so its connection keeps the only permit.
+            let received = Arc::new(Notify::new());
+            let notifier = Arc::clone(&received);
+            let app = Router::new().fallback(move || {
+                notifier.notify_one();
+                std::future::pending::<()>()
+            });
+            let first = Server::router_on(one, app, Arc::new(Metrics::default()), 1);
+            let second = first.also_on(two);
+            let (_stop_first, stop) = oneshot::channel();
+            env::spawn(first.run(stop));
+            let (_stop_second, stop) = oneshot::channel();
+            env::spawn(second.run(stop));
+            let send = |at: std::net::SocketAddr| async move {
+                let mut stream = Transport::connect(&at.to_string()).await.expect("accepted");
+                stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
+                stream
+            };
+            let _open = send(at[0]).await;
+            received.notified().await;
+            let mut status = [0; 12];
+            send(at[1]).await.read_exact(&mut status).await.expect("an answer");
+            assert_eq!(&status, b"HTTP/1.1 503");
         });
-        let first = Server::new(one, app, Arc::new(Metrics::default()), 1);
-        let second = first.beside(two);
-        let (_stop_first, stop) = oneshot::channel();
-        tokio::spawn(first.run(stop));
-        let (_stop_second, stop) = oneshot::channel();
-        tokio::spawn(second.run(stop));
-        let send = |at| async move {
-            let mut stream = TcpStream::connect(at).await.expect("accepted");
-            stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
-            stream
-        };
-        let _open = send(at[0]).await;
-        received.notified().await;
-        let mut status = [0; 12];
-        send(at[1]).await.read_exact(&mut status).await.expect("an answer");
-        assert_eq!(&status, b"HTTP/1.1 503");
     }
 }

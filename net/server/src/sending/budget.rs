@@ -9,12 +9,12 @@
 //! Invariant: the held bytes exceed the limit only by a single response, and by what was reserved.
 
 use bytes::Bytes;
+use holdfast_env::{clock, sleep, timeout};
 use holdfast_host::internal::LogLimiter;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::time::{sleep, timeout};
 
 /// Responses up to this size bypass the budget; the connection limit bounds them. It is also the size of a chunk.
 pub(crate) const SMALL: usize = 64 << 10;
@@ -126,7 +126,7 @@ impl Budget {
                 ledger.limit >> 20
             );
         }
-        let fits = ledger.make_room(bytes, idle, Instant::now());
+        let fits = ledger.make_room(bytes, idle, clock::instant());
         fits.then_some(ledger)
     }
 
@@ -177,7 +177,7 @@ impl Budget {
         let (id, length) = (ledger.last_id + 1, bytes.len());
         ledger.last_id = id;
         ledger.used += length;
-        ledger.held.insert(id, Held { bytes, read_at: Instant::now() });
+        ledger.held.insert(id, Held { bytes, read_at: clock::instant() });
         Unsent { budget: Arc::clone(self), id, sent: 0, length }
     }
 }
@@ -209,7 +209,7 @@ impl Unsent {
         }
         let mut ledger = self.budget.ledger();
         let held = ledger.held.get_mut(&self.id).ok_or_else(too_slow)?;
-        held.read_at = Instant::now();
+        held.read_at = clock::instant();
         let chunk = held.bytes.slice(self.sent..end);
         if end == self.length {
             ledger.release(self.id);

@@ -4,12 +4,12 @@ use super::budget::{Budget, SMALL, Unsent, too_slow};
 use crate::connection::STALL_TIMEOUT;
 use axum::body::Body;
 use bytes::Bytes;
+use holdfast_env::{TaskSet, clock, sleep_until};
 use hyper::body::{Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, ready};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use std::time::Instant;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
@@ -43,15 +43,14 @@ impl hyper::body::Body for Buffer {
 pub(crate) fn stream(body: Body, budget: &Arc<Budget>) -> Body {
     let producer = Producer { body, budget: Arc::clone(budget), unsent: None, blocked_since: None };
     let producer = Arc::new(Mutex::new(Some(producer)));
-    let mut watchdog = JoinSet::new();
-    watchdog.spawn(drop_if_stalled(Arc::downgrade(&producer)));
+    let watchdog = TaskSet::of(drop_if_stalled(Arc::downgrade(&producer)));
     Body::new(Streamed { producer, _watchdog: watchdog })
 }
 
 struct Streamed {
     /// `None` after the client has stalled.
     producer: Arc<Mutex<Option<Producer>>>,
-    _watchdog: JoinSet<()>,
+    _watchdog: TaskSet<()>,
 }
 
 struct Producer {
@@ -92,20 +91,20 @@ impl hyper::body::Body for Streamed {
             return Poll::Ready(Some(Err(axum::Error::new(too_slow()))));
         };
         let polled = producer.poll(cx);
-        producer.blocked_since = polled.is_ready().then(Instant::now);
+        producer.blocked_since = polled.is_ready().then(clock::instant);
         polled
     }
 }
 
 async fn drop_if_stalled(producer: Weak<Mutex<Option<Producer>>>) {
-    let mut since = Instant::now();
+    let mut since = clock::instant();
     loop {
         sleep_until(since + STALL_TIMEOUT).await;
         let Some(shared) = producer.upgrade() else { return };
         let mut producer = shared.lock().unwrap_or_else(PoisonError::into_inner);
         let blocked_since = producer.as_ref().and_then(|producer| producer.blocked_since);
-        since = blocked_since.unwrap_or_else(Instant::now);
-        if since.elapsed() >= STALL_TIMEOUT {
+        since = blocked_since.unwrap_or_else(clock::instant);
+        if clock::since(since) >= STALL_TIMEOUT {
             *producer = None;
             return;
         }

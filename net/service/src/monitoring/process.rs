@@ -18,6 +18,10 @@ static STARTED: LazyLock<Option<u64>> = LazyLock::new(|| {
 });
 
 pub(super) fn metrics() -> String {
+    // The figures would be those of the simulator, and differ between its runs.
+    if holdfast_env::simulation().is_some() {
+        return String::new();
+    }
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let mut out = format!("process_cpu_seconds_total {}.{:06}\n", cpu.tv_sec, cpu.tv_nsec / 1000);
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

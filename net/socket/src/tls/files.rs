@@ -117,7 +117,9 @@ impl Files {
     /// The files that the variables `HOLDFAST_CA`, `HOLDFAST_CERT` and `HOLDFAST_KEY` name.
     #[must_use]
     pub fn from_environment() -> Self {
-        let file = |name| std::env::var_os(name).filter(|file| !file.is_empty()).map(PathBuf::from);
+        let file = |name| {
+            holdfast_env::process::var_os(name).filter(|file| !file.is_empty()).map(PathBuf::from)
+        };
         Self { ca: file("HOLDFAST_CA"), cert: file("HOLDFAST_CERT"), key: file("HOLDFAST_KEY") }
     }
 

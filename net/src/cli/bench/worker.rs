@@ -4,6 +4,7 @@ use super::http::Caller;
 use super::requests::{Fate, Request, Requests};
 use super::{Failure, Shared};
 use crate::cli::check::Line;
+use holdfast_env::{self as env, clock};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -29,11 +30,12 @@ impl Worker {
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let mut over = self.shared.over.subscribe();
         tokio::select! {
-            end = self.work() => return end,
+            biased;
             _ = over.changed() => {}
+            end = self.work() => return end,
         }
         let unknown = Fate::Unknown("the run was ended".to_owned());
-        self.count(Instant::now(), std::iter::repeat(unknown)).map(drop)
+        self.count(clock::instant(), std::iter::repeat(unknown)).map(drop)
     }
 
     async fn work(&mut self) -> Result<(), Failure> {
@@ -41,7 +43,7 @@ impl Worker {
         let pipeline = shared.pipelines.get(self.id % shared.pipelines.len().max(1));
         let mut fates = Vec::new();
         loop {
-            let asked = Instant::now();
+            let asked = clock::instant();
             if asked >= shared.until || shared.stop.load(Ordering::Relaxed) {
                 return Ok(());
             }
@@ -63,7 +65,7 @@ impl Worker {
         asked: Instant,
         fates: impl Iterator<Item = Fate>,
     ) -> Result<bool, Failure> {
-        let (now, mut tally) = (Instant::now(), self.shared.tally());
+        let (now, mut tally) = (clock::instant(), self.shared.tally());
         let errors = tally.errors;
         for (request, fate) in self.in_flight.drain(..).zip(fates) {
             if let Some(ledger) = &self.shared.ledger
@@ -94,7 +96,7 @@ impl Worker {
         self.http.move_on();
         self.failures += 1;
         if self.failures.is_multiple_of(self.shared.endpoints.len()) {
-            tokio::time::sleep(PAUSE).await;
+            env::sleep(PAUSE).await;
         }
     }
 }

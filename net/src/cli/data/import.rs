@@ -5,6 +5,7 @@ use super::super::{ClientArgs, Failure, print_line};
 use super::etcd_dump::{self, Item, Record};
 use super::values::shown;
 use base64ct::{Base64, Encoding};
+use holdfast_env::{self as env, process};
 use holdfast_fsm::mvcc::{KEY_MAX, OPS_MAX, REQUEST_BYTES_MAX, Rejection};
 use holdfast_fsm::rules::KV_RESERVED;
 use holdfast_node::stderr::say;
@@ -12,9 +13,9 @@ use hyper::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::{self, BufReader, IsTerminal, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// The number of keys that are parsed ahead of the writes.
 const READ_AHEAD: usize = 16;
@@ -94,9 +95,14 @@ fn summary(counts: &Counts, dry_run: bool) -> String {
 async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
     // An empty transaction checks the endpoint before anything is written to it.
     let mut revision = write(args, &[], counts).await?;
-    let (file, (sender, mut records)) = (args.file.clone(), mpsc::channel(READ_AHEAD));
+    let file = args.file.clone();
+    // A simulated thread must not block, so it reads everything at once.
+    let read_ahead = if env::has_threads() { READ_AHEAD } else { Semaphore::MAX_PERMITS };
+    let (sender, mut records) = mpsc::channel(read_ahead);
+    let (report, outcome) = oneshot::channel();
     // Unlike a blocking task, a thread that waits for input does not delay the exit after a failed write.
-    let reader = std::thread::spawn(move || read(&file, &sender));
+    env::thread("holdfast-input", move || async move { drop(report.send(read(&file, &sender))) })
+        .map_err(|e| Failure::environment(format!("cannot start a thread: {e}")))?;
     let (mut batch, mut bytes, mut has_values) = (Vec::<Record>::new(), 0, false);
     while let Some(item) = records.recv().await {
         let record = match item {
@@ -128,7 +134,7 @@ async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
             batch.push(record);
         }
     }
-    reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    outcome.await.expect("the reader reports its end unless it panics")?;
     write(args, &batch, counts).await?;
     if counts.imported > 0 && !has_values {
         say(format_args!(
@@ -158,10 +164,10 @@ fn read(file: &Path, records: &mpsc::Sender<Item>) -> Result<(), Failure> {
     let name = if is_stdin { "standard input".into() } else { file.to_string_lossy() };
     let unreadable = |e: io::Error| Failure::environment(format!("cannot read {name}: {e}"));
     let input: Box<dyn Read> = match is_stdin {
-        true if io::stdin().is_terminal() => {
+        true if process::is_terminal(&io::stdin()) => {
             return Err(Failure::usage(format!("give a file or a pipe with {SOURCE}")));
         }
-        true => Box::new(io::stdin()),
+        true => process::stdin(),
         false => Box::new(File::open(file).map_err(unreadable)?),
     };
     let result = etcd_dump::read(BufReader::new(input), |it| records.blocking_send(it).is_ok());

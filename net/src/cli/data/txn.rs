@@ -4,6 +4,7 @@ use super::super::ask::{Ask, ask, expect_success};
 use super::super::{ClientArgs, Failure};
 use super::{done, shown};
 use bytes::Bytes;
+use holdfast_env::process;
 use holdfast_node::text::decode;
 use hyper::Method;
 use serde_json::Value;
@@ -35,7 +36,7 @@ fn read(file: &Path) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     let most = MOST + 1;
     match file.to_str() {
-        Some("-") => io::stdin().lock().take(most).read_to_end(&mut body)?,
+        Some("-") => process::stdin().take(most).read_to_end(&mut body)?,
         _ => File::open(file)?.take(most).read_to_end(&mut body)?,
     };
     // Editors and shells may save JSON with a byte order mark, also in UTF-16. A file that is too

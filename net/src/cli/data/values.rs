@@ -1,13 +1,15 @@
 //! Values on the command line. They are stored and printed byte for byte, and escaped only for a
 //! terminal.
 
-use super::super::{Failure, PRINTED, exit_on_output_error, print_line};
+use super::super::{Failure, exit_on_output_error, print_line};
+use crate::cli::context::context;
 use bytes::Bytes;
+use holdfast_env::process;
 use holdfast_fsm::{Rule, rules};
 use serde_json::json;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{IsTerminal, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -38,7 +40,7 @@ impl ValueArgs {
                 read.map_err(|e| failed(&path.display(), e))?
             }
             (None, dash) if dash == "-" => {
-                beginning(std::io::stdin().lock()).map_err(|e| failed(&"standard input", e))?
+                beginning(process::stdin()).map_err(|e| failed(&"standard input", e))?
             }
             (None, given) => given.into_vec(),
         };
@@ -60,12 +62,11 @@ fn beginning(from: impl Read) -> std::io::Result<Vec<u8>> {
 
 /// Prints a value: to a terminal as text in lines, else just its bytes.
 pub(in super::super) fn print_value(value: &[u8]) {
-    let mut out = std::io::stdout().lock();
-    if out.is_terminal() {
-        drop(out);
+    if process::is_terminal(&std::io::stdout()) {
         return print_line(&shown(value, true));
     }
-    PRINTED.store(true, Ordering::Relaxed);
+    let mut out = process::stdout();
+    context().has_printed.store(true, Ordering::Relaxed);
     if let Err(e) = out.write_all(value).and_then(|()| out.flush()) {
         exit_on_output_error(&e);
     }

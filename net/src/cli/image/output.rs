@@ -3,10 +3,11 @@
 use super::{Failure, Progress, failed, unwritten};
 use crate::cli::replacement::Replacement;
 use holdfast_consensus::traits::SnapshotSource;
+use holdfast_env::process;
 use holdfast_fsm::Image;
 use holdfast_fsm::backup::{Contents, Verifier};
 use std::fs::{self, File};
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
@@ -38,7 +39,7 @@ impl Written {
     }
 
     fn stdout() -> Result<Self, Failure> {
-        if io::stdout().is_terminal() {
+        if process::is_terminal(&io::stdout()) {
             let why = "an image is binary: redirect standard output, or name a file";
             return Err(Failure::usage(why));
         }

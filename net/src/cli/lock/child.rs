@@ -3,16 +3,16 @@
 use super::super::Failure;
 use super::tree::{Process, descendants};
 use futures_util::future::select_all;
+use holdfast_env::{clock, process, sleep, timeout};
 use holdfast_node::stderr::say;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
 use std::ffi::OsString;
-use std::io::{self, ErrorKind, IsTerminal};
+use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
-use tokio::time::{sleep, timeout};
 
 /// Signals that ask the job to stop. The command and its descendants get them.
 const STOPPING: [Signal; 4] = [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT];
@@ -56,7 +56,7 @@ impl Child {
             ));
             Vec::new()
         });
-        let has_group = !io::stdin().is_terminal();
+        let has_group = !process::is_terminal(&io::stdin());
         let mut command = Command::new(program);
         command.args(arguments).env("HOLDFAST_FENCE", fence.to_string());
         if has_group {
@@ -125,13 +125,13 @@ impl Child {
         if timeout(grace, exited).await.is_ok() {
             return Vec::new();
         }
-        let until = Instant::now() + KILL_FOR;
+        let until = clock::instant() + KILL_FOR;
         loop {
             // Repeated, because a process may fork between the scan and the signal.
             self.send(Signal::KILL);
             sleep(CHECK_EVERY).await;
             let running = self.running();
-            if running.is_empty() || Instant::now() >= until {
+            if running.is_empty() || clock::instant() >= until {
                 return running;
             }
         }

@@ -4,6 +4,7 @@ use super::super::data::{done, shown};
 use super::super::{Failure, print_bytes, print_line};
 use super::Of;
 use clap::Args;
+use holdfast_env::process;
 use holdfast_fsm::streams::{APPENDED_BYTES_MAX, APPENDED_MAX, EVENT_MAX};
 use holdfast_node::client::escape;
 use holdfast_node::stderr::say;
@@ -11,7 +12,7 @@ use holdfast_server::http::{hex, unhex};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::ffi::OsString;
-use std::io::{IsTerminal, Read};
+use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
@@ -68,7 +69,7 @@ fn contents(path: &Path, most: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let mut read = |from: &mut dyn Read| from.take(most as u64 + 1).read_to_end(&mut bytes);
     let read = match path == Path::new("-") {
-        true => read(&mut std::io::stdin().lock()),
+        true => read(&mut process::stdin()),
         false => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
     };
     let path = path.display();
@@ -171,7 +172,7 @@ fn print_event(event: &Value, json: bool) {
     let value = text.or_else(|| unhex(event["value_hex"].as_str()?)).unwrap_or_default();
     if json {
         print_line(&event.to_string());
-    } else if std::io::stdout().is_terminal() {
+    } else if process::is_terminal(&std::io::stdout()) {
         print_line(&format!("{}  {}", event["version"], shown(&value, false)));
     } else {
         print_bytes(&value);

@@ -1,93 +1,77 @@
-//! Serves the requests that members send to each other's client API.
+//! Checks the requests that members send to each other's HTTP API. The production listener and router serve them.
 
-use super::calls::Call;
-use super::cluster::{Query, RELAYED};
-use super::request::{inside, internal_error, json};
-use crate::world::network::travel;
-use crate::world::{World, world};
-use holdfast_env::Request;
-use holdfast_node::auth::caller::Origin;
-use holdfast_node::auth::{PresentedCredentials, members};
+use super::cluster::Query;
+use super::request::internal_error;
+use crate::check::elections;
+use crate::world::world;
+use axum::body::to_bytes;
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use holdfast_host::internal::Listener;
 use holdfast_node::error::{Error, Kind};
-use holdfast_partitions::stamp::moved_partition;
-use holdfast_service::leader::Relay;
-use holdfast_service::partitions::ListPartitions;
-use holdfast_service::{BARRIER_TIMEOUT, Consistency, Credentials, Need, Service};
-use hyper::Method;
+use holdfast_node::node::Node;
+use holdfast_server::Server;
+use holdfast_server::http::router;
+use holdfast_service::leader::Routed;
+use hyper::{Method, StatusCode};
 use serde_json::Value;
-use std::io;
-use std::rc::Rc;
+use std::sync::Arc;
+use tokio::sync::oneshot;
 
-pub(crate) async fn serve(
-    world: Rc<World>,
-    from: usize,
-    request: Request,
-) -> io::Result<(u16, Vec<u8>)> {
-    let machine = world.machines.iter().find(|it| it.endpoint() == request.endpoint);
-    let machine = machine.ok_or(io::ErrorKind::HostUnreachable)?;
-    let origin = Origin { address: Some(world.machines[from].address(0).ip()), is_local: false };
-    let begun = world.now();
-    travel(&world, from, machine.number).await;
-    let response = inside(&world, machine, async move |node| {
-        route(&Service::new(node), &request, origin).await
-    })
-    .await;
-    travel(&world, machine.number, from).await;
-    Ok(match response.ok_or(io::ErrorKind::ConnectionReset)? {
-        Ok(body) => (200, body.to_string().into_bytes()),
-        Err(error) => {
-            if error.kind == Kind::Internal {
-                internal_error(&world, machine, begun, &error.message);
-            }
-            (503, error.message.into_bytes())
-        }
-    })
+/// More than the other members open.
+const CONNECTIONS: usize = 512;
+
+/// Serves the HTTP API until the process ends.
+pub(crate) fn serve(listener: Listener, node: &Arc<Node>) {
+    let app = router(Arc::clone(node)).layer(from_fn(checked));
+    let server = Server::router_on(listener, app, Arc::clone(node.metrics()), CONNECTIONS);
+    holdfast_env::spawn(async {
+        let (_running, stop) = oneshot::channel();
+        server.run(stop).await;
+    });
 }
 
-async fn route(service: &Service, request: &Request, origin: Origin) -> Result<Value, Error> {
-    let relayed =
-        request.path.strip_prefix("/relayed/").and_then(|number| number.parse::<usize>().ok());
-    let method = if relayed.is_some() { Method::POST } else { Method::GET };
-    let shown = request
-        .credentials
-        .as_ref()
-        .and_then(|text| members::parse_header(text, &method, &request.path));
-    let credentials = Credentials::new(shown.unwrap_or(PresentedCredentials::Nothing), origin);
-    let caller = |need| service.authenticate(credentials, need, BARRIER_TIMEOUT);
-    if let Some(number) = relayed {
-        let command = world().commands.borrow()[number].clone();
-        let mut cx = caller(command.need()).await?.with_timeout(Some(200));
-        let _audit = service.audit_request(&mut cx, "relayed request".to_owned());
-        return Box::pin(command.execute(service, &cx, &Relay(None))).await.map(|()| Value::Null);
+async fn checked(request: Request, next: Next) -> Response {
+    let begun = world().now();
+    let uri = request.uri().clone();
+    let is_relayed = uri.query().is_some_and(|query| query.contains("passed=true"));
+    let query = (is_relayed && request.method() == Method::GET)
+        .then(|| Query::relayed_as(&uri).expect("a query has this path"));
+    let heir = uri.path().strip_prefix("/v1/members/").and_then(|rest| rest.strip_suffix("/lead"));
+    let (response, states) = match (&query, heir) {
+        (Some(query), _) => query.observe(next.run(request)).await,
+        (None, Some(heir)) => (elections::requested(heir, next.run(request)).await, Vec::new()),
+        (None, None) => (next.run(request).await, Vec::new()),
+    };
+    let (head, body) = response.into_parts();
+    let body = to_bytes(body, usize::MAX).await.expect("members request no streams");
+    let world = world();
+    if head.status == StatusCode::INTERNAL_SERVER_ERROR {
+        let machine = world.current_machine().expect("a node serves the request");
+        internal_error(&world, machine, begun, &String::from_utf8_lossy(&body));
     }
-    if let Some(query) = request.path.strip_prefix(RELAYED) {
-        let query: Query = serde_json::from_str(query).expect("the relay has encoded it");
-        let cx = caller(query.need()).await?;
-        return Box::pin(query.send(service, cx)).await;
+    if let Some(query) = query
+        && let Ok(Value::String(why)) = query.judge(begun, &states, decode(head.status, &body))
+    {
+        world.fail("reads", why);
     }
-    match request.path.as_str() {
-        path if path.starts_with("/v1/partitions?") => {
-            let get = |name| path.split(['?', '&']).find_map(|it| it.strip_prefix(name));
-            let after = get("after=").and_then(moved_partition);
-            let list = ListPartitions {
-                topic: get("topic=").map(str::to_owned),
-                node: None,
-                moving: get("moving=").is_some(),
-                here: get("here=").is_some(),
-                after: after.map(|(topic, partition)| (topic.to_owned(), partition)),
-                limit: get("limit=").and_then(|it| it.parse().ok()),
-            };
-            Ok(json(
-                &service
-                    .partitions(&caller(Need::LocalRead).await?, list, Consistency::Local)
-                    .await?
-                    .value,
-            ))
-        }
-        "/v1/status?scope=local" => {
-            Ok(json(&service.status(&caller(Need::LastKnown).await?, true).await?))
-        }
-        "/v1/roles" => Ok(json(&service.roles(&caller(Need::LocalRead).await?).await?)),
-        other => panic!("the simulator has no route for {other}"),
-    }
+    Response::from_parts(head, body.into())
+}
+
+/// The result that the service has returned to the router.
+fn decode(status: StatusCode, body: &[u8]) -> Result<Routed<Value>, Error> {
+    let json: Value = serde_json::from_slice(body).expect("every response is JSON");
+    Err(match status {
+        StatusCode::OK => return Ok(Routed::Local(json)),
+        // No query may get one of these verdicts.
+        StatusCode::BAD_REQUEST
+        | StatusCode::GONE
+        | StatusCode::PRECONDITION_FAILED
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNPROCESSABLE_ENTITY => Error::invalid(json.to_string()),
+        StatusCode::NOT_FOUND => Error::new(Kind::NotFound, "not_found", json.to_string()),
+        StatusCode::CONFLICT => Error::new(Kind::Conflict, "conflict", json.to_string()),
+        _ => Error::unavailable(json.to_string()),
+    })
 }

@@ -3,7 +3,7 @@
 /// Declares the enum `Method`. Each variant has its name on a tape, and its weight.
 macro_rules! methods {
     ($($variant:ident $name:literal $weight:literal,)+) => {
-        #[derive(Copy, Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+        #[derive(Copy, Clone, Debug, PartialEq, Eq)]
         pub(crate) enum Method {
             $($variant,)+
         }

@@ -3,16 +3,18 @@
 use super::key_file::KeyFile;
 use super::machine::{DATA_DIR, Machine};
 use super::{network, sleep, world};
-use crate::{check, clients, nemesis};
+use crate::{check, nemesis};
 use holdfast_consensus::event::Event;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Entry, MemberId, Micros};
-use holdfast_env::{Connection, Pending, Request, Simulation, Wait};
+use holdfast_env::process::Process;
+use holdfast_env::{Accept, Connection, Pending, Simulation, Wait};
 use holdfast_log::MemDisk;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -26,17 +28,21 @@ fn on_machine<T>(work: impl FnOnce(&Machine, Micros) -> T) -> T {
 }
 
 /// Runs `task` in the current process. It makes progress even while nobody polls the result, as the kernel would.
-fn in_background<T: Send + 'static>(
+pub(crate) fn in_background<T: Send + 'static>(
     task: impl Future<Output = io::Result<T>> + 'static,
 ) -> Pending<io::Result<T>> {
     let (mut sender, result) = oneshot::channel();
-    Environment.spawn(Box::pin(async move {
-        tokio::select! {
-            biased;
-            () = sender.closed() => {}
-            outcome = task => drop(sender.send(outcome)),
-        }
-    }));
+    let world = world();
+    world.executor.spawn(
+        world.executor.current(),
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                outcome = task => drop(sender.send(outcome)),
+            }
+        }),
+    );
     Box::pin(async { result.await.map_err(io::Error::other)? })
 }
 
@@ -51,10 +57,7 @@ impl Simulation for Environment {
     }
 
     fn fill_random(&self, into: &mut [u8]) {
-        for chunk in into.chunks_mut(8) {
-            let bits = on_machine(|machine, _| machine.random());
-            chunk.copy_from_slice(&bits.to_le_bytes()[..chunk.len()]);
-        }
+        on_machine(|machine, _| machine.fill_random(into));
     }
 
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
@@ -120,20 +123,19 @@ impl Simulation for Environment {
         on_machine(|machine, now| KeyFile::of(&world(), machine.number, now)).contents()
     }
 
+    /// The simulated operator reads no files.
+    fn append(&self, _: &Path, _: &[u8]) {}
+
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {
         in_background(network::connect(world(), on_machine(|machine, _| machine.number), address))
     }
 
-    fn listen(&self) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync> {
-        network::listen(&world(), on_machine(|machine, _| machine.number))
+    fn listen(&self, address: SocketAddr) -> io::Result<(SocketAddr, Accept)> {
+        network::listen(&world(), on_machine(|machine, _| machine.number), address)
     }
 
-    fn request(&self, request: Request) -> Pending<io::Result<(u16, Vec<u8>)>> {
-        in_background(clients::members::serve(
-            world(),
-            on_machine(|machine, _| machine.number),
-            request,
-        ))
+    fn process(&self) -> Arc<Process> {
+        on_machine(|machine, _| Arc::clone(&machine.process_state.borrow()))
     }
 
     fn observe(&self, group: u64, event: &Event) {

@@ -21,7 +21,7 @@ const POLLS_PER_SECOND_MAX: u64 = 400_000;
 const TASKS_MAX: usize = 20_000;
 
 /// One life of a node, or the outside world.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProcessId(usize);
 
 impl ProcessId {
@@ -128,7 +128,7 @@ impl Executor {
             .set((self.hash.get() ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23));
     }
 
-    pub(super) fn current(&self) -> ProcessId {
+    pub(crate) fn current(&self) -> ProcessId {
         self.current.get()
     }
 
@@ -140,17 +140,17 @@ impl Executor {
         self.next_id.replace(self.next_id.get() + 1)
     }
 
-    pub(super) fn new_process(&self, machine: usize) -> ProcessId {
+    pub(crate) fn new_process(&self, machine: usize) -> ProcessId {
         let mut processes = self.processes.borrow_mut();
         processes.push(Process { machine: Some(machine), state: State::Running });
         ProcessId(processes.len() - 1)
     }
 
-    pub(super) fn is_dead(&self, process: ProcessId) -> bool {
+    pub(crate) fn is_dead(&self, process: ProcessId) -> bool {
         matches!(self.processes.borrow()[process.0].state, State::Dead)
     }
 
-    pub(super) fn is_running(&self, process: ProcessId) -> bool {
+    pub(crate) fn is_running(&self, process: ProcessId) -> bool {
         matches!(self.processes.borrow()[process.0].state, State::Running)
     }
 
@@ -173,6 +173,11 @@ impl Executor {
         self.woken.lock().insert(id);
     }
 
+    /// A waker of no task. It makes a [`Executor::step`] return before time advances further.
+    pub(crate) fn interrupter(&self) -> Waker {
+        Waker::from(Arc::new(TaskWaker(self.new_id(), self.woken.clone())))
+    }
+
     /// Stops polling the tasks of a process, or continues to. Its clock keeps running.
     pub(crate) fn set_paused(&self, process: ProcessId, is_paused: bool) {
         let state = &mut self.processes.borrow_mut()[process.0].state;
@@ -187,7 +192,7 @@ impl Executor {
     }
 
     /// Drops all tasks of a process. One that is being polled is dropped when its poll returns.
-    pub(super) fn kill(&self, process: ProcessId) {
+    pub(crate) fn kill(&self, process: ProcessId) {
         self.processes.borrow_mut()[process.0].state = State::Dead;
         let doomed: Vec<_> =
             self.tasks.borrow_mut().extract_if(.., |_, task| task.process == process).collect();
@@ -229,7 +234,7 @@ impl Executor {
     }
 
     /// Polls one task. Returns its machine, or the reason why the run makes no progress.
-    pub(super) fn step(&self) -> Result<Option<usize>, String> {
+    pub(crate) fn step(&self) -> Result<Option<usize>, String> {
         let id = self.next_task()?;
         let mut tasks = self.tasks.borrow_mut();
         if tasks.len() > TASKS_MAX {

@@ -5,6 +5,7 @@ use crate::check::quorum::GROUPS;
 use crate::setup::Setup;
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
+use holdfast_env::process::Process;
 use holdfast_fsm::records::Owner;
 use holdfast_log::MemDisk;
 use holdfast_log::home::group_dir;
@@ -32,6 +33,8 @@ pub(crate) struct Machine {
     pub(crate) acts_as: Cell<usize>,
     pub(super) disk: RefCell<MemDisk>,
     pub(super) process: Cell<Option<ProcessId>>,
+    /// The variables, standard streams and global state of that process.
+    pub(super) process_state: RefCell<Arc<Process>>,
     /// The last process that was asked to stop.
     pub(super) stopped: Cell<Option<ProcessId>>,
     /// The last process that has stopped gracefully.
@@ -96,6 +99,7 @@ impl Machine {
             acts_as: Cell::new(number),
             disk: RefCell::default(),
             process: Cell::new(None),
+            process_state: RefCell::default(),
             stopped: Cell::new(None),
             exited: Cell::new(None),
             node: RefCell::default(),
@@ -218,8 +222,14 @@ impl Machine {
         self.entropy.borrow_mut().next_u64()
     }
 
+    pub(crate) fn fill_random(&self, into: &mut [u8]) {
+        for chunk in into.chunks_mut(8) {
+            chunk.copy_from_slice(&self.random().to_le_bytes()[..chunk.len()]);
+        }
+    }
+
     /// The delays before a job runs and before its result arrives. One in fifty is much longer than usual.
-    pub(super) fn latency(&self, job: &'static str, now: Micros) -> (Micros, Micros) {
+    pub(crate) fn latency(&self, job: &'static str, now: Micros) -> (Micros, Micros) {
         let job = if job == "apply" && self.applying.get() != 0 { "apply-streams" } else { job };
         let mut rng = self.jitter.borrow_mut();
         let usual = if job == "blocking" { self.disk_latency / 8 } else { self.disk_latency };

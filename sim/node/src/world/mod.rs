@@ -1,6 +1,6 @@
 //! The simulated world of one run. It lives in a thread-local, because the code under test calls into it.
 
-mod environment;
+pub(crate) mod environment;
 pub(crate) mod executor;
 pub(crate) mod key_file;
 pub(crate) mod machine;
@@ -18,12 +18,12 @@ use crate::check::writes::Writes;
 use crate::clients::broker::Activity;
 use crate::clients::export::Backup;
 use crate::clients::leases::Grant;
-use crate::clients::operator::Command;
 use crate::nemesis::Triggers;
 use crate::setup::Setup;
 use crate::waits::Waits;
 use executor::Executor;
 use holdfast_consensus::Micros;
+use holdfast_env::Simulation;
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::Choices;
 use machine::Machine;
@@ -64,8 +64,8 @@ pub(crate) struct World {
     pub(crate) intents: RefCell<Intents>,
     /// The leases that brokers rely on.
     pub(crate) leases: RefCell<Vec<Grant>>,
-    /// The commands that nodes may relay to the leader. A relayed request names one by its position.
-    pub(crate) commands: RefCell<Vec<Command>>,
+    /// The number of the operator's requests so far.
+    pub(crate) commands: Cell<usize>,
     /// Held during a change of the cluster, so that the operator makes one at a time.
     pub(crate) operator: tokio::sync::Mutex<()>,
     /// What the brokers in the nodes do.
@@ -89,11 +89,11 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Runs `main` in a new world, until it completes or a property is violated.
-    pub(crate) fn run(
+    /// Creates the world of this thread. The code under test sees it through `environment`.
+    pub(crate) fn enter(
         choices: Choices,
         setup: Setup,
-        main: impl AsyncFnOnce(Rc<Self>) + 'static,
+        environment: &'static dyn Simulation,
     ) -> Rc<Self> {
         let world = Rc::new(Self {
             executor: Executor::new(setup.seed),
@@ -108,7 +108,7 @@ impl World {
             writes: RefCell::default(),
             intents: RefCell::default(),
             leases: RefCell::default(),
-            commands: RefCell::default(),
+            commands: Cell::new(0),
             operator: tokio::sync::Mutex::default(),
             brokers: Cell::new(Activity::Writing),
             triggers: RefCell::default(),
@@ -126,7 +126,24 @@ impl World {
         world.ledger.borrow_mut().is_closed = world.setup.is_embedded;
         panics::install_hook();
         WORLD.set(Some(Rc::clone(&world)));
-        holdfast_env::simulate(Some(&environment::Environment));
+        holdfast_env::simulate(Some(environment));
+        world
+    }
+
+    /// Ends the tasks that belong to no node, and removes the world from this thread.
+    pub(crate) fn leave(&self) {
+        self.executor.kill(ProcessId::OUTSIDE);
+        holdfast_env::simulate(None);
+        WORLD.set(None);
+    }
+
+    /// Runs `main` in a new world, until it completes or a property is violated.
+    pub(crate) fn run(
+        choices: Choices,
+        setup: Setup,
+        main: impl AsyncFnOnce(Rc<Self>) + 'static,
+    ) -> Rc<Self> {
+        let world = Self::enter(choices, setup, &environment::Environment);
         let inside = Rc::clone(&world);
         world.spawn(async move {
             main(Rc::clone(&inside)).await;
@@ -138,9 +155,7 @@ impl World {
             world.step();
         }
         world.machines.iter().for_each(|machine| world.kill(machine));
-        world.executor.kill(ProcessId::OUTSIDE);
-        holdfast_env::simulate(None);
-        WORLD.set(None);
+        world.leave();
         world
     }
 

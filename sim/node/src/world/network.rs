@@ -1,14 +1,15 @@
 //! TCP between machines: ordered byte streams that stall while a link is cut, and break if that lasts.
 
-use super::{MILLISECOND, SECOND, World, sleep, try_world, world};
+use super::{MILLISECOND, ProcessId, SECOND, World, sleep, try_world, world};
 use crate::setup::Setup;
 use bytes::{Buf, Bytes};
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
-use holdfast_env::{Connection, Pending};
+use holdfast_env::{Accept, Connection};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +19,13 @@ use tokio::sync::{Mutex, mpsc};
 
 /// The transport's `TCP_USER_TIMEOUT`.
 const GIVE_UP_AFTER: Micros = 5 * SECOND;
+/// A writer waits while its peer has this many unread bytes. It stands for the socket buffers of both ends.
+const WINDOW: usize = 4 << 20;
+/// The ports that the system assigns.
+const EPHEMERAL_PORTS: RangeInclusive<u16> = 50_000..=60_000;
+
+/// Takes the connections that a listener has yet to accept.
+type Backlog = mpsc::UnboundedSender<(Connection, SocketAddr)>;
 
 /// One direction between two machines.
 #[derive(Copy, Clone, Default)]
@@ -34,7 +42,21 @@ pub(crate) struct Link {
 struct Pipe {
     /// Each with its time of arrival. An empty segment ends the stream.
     segments: VecDeque<(Micros, Bytes)>,
+    /// The bytes in those segments.
+    unread: usize,
     reader: Option<Waker>,
+    /// Waits for room in the window.
+    writer: Option<Waker>,
+    /// The reading half is gone.
+    is_abandoned: bool,
+}
+
+impl Pipe {
+    fn wake_writer(&mut self) {
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
+    }
 }
 
 struct Stream {
@@ -51,6 +73,7 @@ struct Stream {
 impl Stream {
     fn wake(&mut self) {
         self.pipes.iter_mut().filter_map(|pipe| pipe.reader.take()).for_each(Waker::wake);
+        self.pipes.iter_mut().for_each(Pipe::wake_writer);
     }
 
     fn reset(&mut self) {
@@ -62,7 +85,8 @@ impl Stream {
 pub(crate) struct Network {
     links: Vec<Vec<Link>>,
     streams: BTreeMap<u64, Stream>,
-    listeners: BTreeMap<usize, mpsc::UnboundedSender<(Connection, SocketAddr)>>,
+    /// By machine and port.
+    listeners: BTreeMap<(usize, u16), (ProcessId, Backlog)>,
     latency: Micros,
     rng: SplitMix64,
 }
@@ -147,24 +171,48 @@ pub(super) async fn keep_alive(world: Rc<World>) {
     }
 }
 
-pub(super) fn listen(
+/// True if a process on this machine reaches the machine itself at this address.
+fn is_own(world: &World, machine: usize, address: SocketAddr) -> bool {
+    let ip = address.ip();
+    ip.is_loopback() || ip.is_unspecified() || world.machines[machine].address(0).ip() == ip
+}
+
+/// Opens a port on all addresses of a machine, for as long as the running process lives.
+pub(crate) fn listen(
     world: &World,
     machine: usize,
-) -> Box<dyn Fn() -> Pending<(Connection, SocketAddr)> + Send + Sync> {
-    let (sender, backlog) = mpsc::unbounded_channel();
-    let previous = world.network.borrow_mut().listeners.insert(machine, sender);
+    mut address: SocketAddr,
+) -> io::Result<(SocketAddr, Accept)> {
+    if !is_own(world, machine, address) {
+        return Err(io::ErrorKind::AddrNotAvailable.into());
+    }
+    let mut ports =
+        if address.port() == 0 { EPHEMERAL_PORTS } else { address.port()..=address.port() };
+    let free = ports.find(|port| backlog(world, machine, *port).is_none());
+    address.set_port(free.ok_or(io::ErrorKind::AddrInUse)?);
+    let (sender, waiting) = mpsc::unbounded_channel();
+    let listener = (world.executor.current(), sender);
+    let previous = world.network.borrow_mut().listeners.insert((machine, address.port()), listener);
     drop(previous);
-    let backlog = Arc::new(Mutex::new(backlog));
-    Box::new(move || {
-        let backlog = Arc::clone(&backlog);
+    let waiting = Arc::new(Mutex::new(waiting));
+    let accept: Accept = Box::new(move || {
+        let waiting = Arc::clone(&waiting);
         Box::pin(async move {
-            backlog.lock().await.recv().await.expect("the network outlives its listeners")
+            waiting.lock().await.recv().await.expect("the network outlives its listeners")
         })
-    })
+    });
+    Ok((address, accept))
+}
+
+/// The backlog of a port, if it is open.
+fn backlog(world: &World, machine: usize, port: u16) -> Option<Backlog> {
+    let network = world.network.borrow();
+    let (process, backlog) = network.listeners.get(&(machine, port))?;
+    (!backlog.is_closed() && !world.executor.is_dead(*process)).then(|| backlog.clone())
 }
 
 /// Waits for one packet to travel, and for its retransmissions while it cannot.
-pub(crate) async fn travel(world: &World, from: usize, to: usize) {
+async fn travel(world: &World, from: usize, to: usize) {
     loop {
         let delay = world.network.borrow_mut().delay(Some((from, to)));
         sleep(delay).await;
@@ -175,17 +223,19 @@ pub(crate) async fn travel(world: &World, from: usize, to: usize) {
     }
 }
 
-pub(super) async fn connect(
+pub(crate) async fn connect(
     world: Rc<World>,
     from: usize,
     address: SocketAddr,
 ) -> io::Result<Connection> {
     let to = world.machines.iter().position(|it| it.address(address.port()) == address);
-    let to = to.ok_or(io::ErrorKind::HostUnreachable)?;
+    let to = to
+        .or(is_own(&world, from, address).then_some(from))
+        .ok_or(io::ErrorKind::HostUnreachable)?;
     travel(&world, from, to).await;
     travel(&world, to, from).await;
-    let listener = world.network.borrow().listeners.get(&to).filter(|it| !it.is_closed()).cloned();
-    let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+    let listener = backlog(&world, to, address.port())
+        .ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "Connection refused"))?;
     let (id, pipes) = (world.executor.new_id(), Default::default());
     let stream = Stream {
         machines: [from, to],
@@ -200,8 +250,9 @@ pub(super) async fn connect(
         let half = |writes| Box::new(Half { id, side, writes });
         tokio::io::join(half(false), half(true))
     };
+    let source = if from == to { address.ip() } else { world.machines[from].address(0).ip() };
     listener
-        .send((end(1), world.machines[from].address(50_000)))
+        .send((end(1), SocketAddr::new(source, *EPHEMERAL_PORTS.start())))
         .map_err(|_| io::ErrorKind::ConnectionReset)?;
     Ok(end(0))
 }
@@ -214,6 +265,21 @@ struct Half {
 }
 
 impl Half {
+    /// Waits until the window has room, and returns how much.
+    fn poll_room(&self, world: &World, cx: &Context<'_>) -> Poll<io::Result<usize>> {
+        let mut network = world.network.borrow_mut();
+        let stream = network.streams.get_mut(&self.id).filter(|stream| !stream.is_reset);
+        let pipe = &mut stream.ok_or(io::ErrorKind::BrokenPipe)?.pipes[1 - self.side];
+        match WINDOW - pipe.unread {
+            0 if pipe.is_abandoned => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            0 => {
+                pipe.writer = Some(cx.waker().clone());
+                Poll::Pending
+            }
+            room => Poll::Ready(Ok(room)),
+        }
+    }
+
     fn send(&self, world: &World, bytes: Bytes) -> io::Result<()> {
         let mut network = world.network.borrow_mut();
         let machines = network.streams[&self.id].machines;
@@ -221,6 +287,7 @@ impl Half {
         let stream = network.streams.get_mut(&self.id).filter(|it| !it.is_reset);
         let pipe = &mut stream.ok_or(io::ErrorKind::BrokenPipe)?.pipes[1 - self.side];
         world.executor.trace(holdfast_sim::hash::of_bytes(&bytes));
+        pipe.unread += bytes.len();
         pipe.segments.push_back((due, bytes));
         if let Some(reader) = pipe.reader.as_ref().filter(|_| pipe.segments.len() == 1) {
             world.executor.wake_at((due, world.executor.new_id()), reader);
@@ -250,6 +317,8 @@ impl AsyncRead for Half {
                 if length > 0 && bytes.is_empty() {
                     pipe.segments.pop_front();
                 }
+                pipe.unread -= length;
+                pipe.wake_writer();
                 return Poll::Ready(Ok(()));
             }
             Some((due, _)) => world.executor.wake_at((*due, world.executor.new_id()), cx.waker()),
@@ -263,15 +332,15 @@ impl AsyncRead for Half {
 impl AsyncWrite for Half {
     fn poll_write(
         self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let sent = if bytes.is_empty() {
-            Ok(())
-        } else {
-            self.send(&world(), Bytes::copy_from_slice(bytes))
-        };
-        Poll::Ready(sent.map(|()| bytes.len()))
+        if bytes.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
+        let world = world();
+        let length = std::task::ready!(self.poll_room(&world, cx))?.min(bytes.len());
+        Poll::Ready(self.send(&world, Bytes::copy_from_slice(&bytes[..length])).map(|()| length))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -295,6 +364,10 @@ impl Drop for Half {
         let streams = &mut world.network.borrow_mut().streams;
         let stream = streams.get_mut(&self.id).expect("a stream outlives its halves");
         stream.vanished[self.side] |= !has_power;
+        if !self.writes && has_power {
+            stream.pipes[self.side].is_abandoned = true;
+            stream.pipes[self.side].wake_writer();
+        }
         stream.halves -= 1;
         if stream.halves == 0 {
             streams.remove(&self.id);

@@ -10,7 +10,12 @@ pub(super) fn install_hook() {
         std::panic::set_hook(Box::new(move |info| match try_world() {
             // The store handles a panic of redb as a storage fault.
             Some(_) if holdfast_fsm::panic_is_contained() => {}
-            Some(world) => world.fail("panic", info.to_string().replace('\n', " ")),
+            Some(world) => {
+                world.fail("panic", info.to_string().replace('\n', " "));
+                if crate::testbed::is_active() {
+                    previous(info);
+                }
+            }
             None => previous(info),
         }));
     });

@@ -3,7 +3,7 @@
 use super::machine::{DATA_DIR, Machine};
 use super::{MILLISECOND, SECOND, World, sleep};
 use crate::check::steps;
-use crate::clients::broker;
+use crate::clients::{broker, members};
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_host::internal::Listener;
@@ -76,6 +76,7 @@ impl World {
         if !machine.has_power.replace(true) {
             machine.booted_at.set(self.now());
         }
+        machine.process_state.take();
         let process = self.executor.new_process(machine.number);
         assert!(machine.process.replace(Some(process)).is_none(), "a machine runs one process");
         self.executor.spawn(process, Box::pin(task));
@@ -93,7 +94,8 @@ impl World {
             }
             let newest =
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
-            let listener = Listener::Simulated(super::network::listen(&world, number));
+            let peer_addr = config.peer_addr;
+            let http_addr = config.http_addr;
             let builder = Node::builder(config)
                 .remote_key_file(Some("remote.keys".into()))
                 .memory_budget(Some(16 * (world.setup.cache_kib << 10)))
@@ -101,11 +103,13 @@ impl World {
                 .ready_lag(world.setup.ready_lag)
                 .snapshot_policy(world.setup.snapshot_policy);
             let end = async {
+                let listener = Listener::bind(peer_addr).await?;
                 if world.setup.is_embedded {
                     return crate::embedded::process(&world, machine, listener).await;
                 }
                 let running = builder.newest_entry_type(newest).start_on(listener)?;
                 machine.node.replace(Some(Arc::clone(&running.node)));
+                members::serve(Listener::bind(http_addr).await?, &running.node);
                 let broker = broker::run(Rc::clone(&world), number, Arc::clone(&running.node));
                 world.executor.spawn(world.executor.current(), Box::pin(broker));
                 Ok(running.join().await?)

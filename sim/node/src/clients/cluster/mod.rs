@@ -11,10 +11,12 @@ use super::request::{Request, json};
 use crate::check::rights::Right;
 use crate::slots::Slot;
 use crate::world::world;
+use holdfast_consensus::Micros;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::leader::{Relay, Routed};
 use holdfast_service::{Context, Need, Service};
-use serde::{Deserialize, Serialize};
+use hyper::{StatusCode, Uri};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 methods! {
@@ -34,10 +36,7 @@ methods! {
     Leader "leader" 1,
 }
 
-/// The path of a relayed query starts with this.
-pub(super) const RELAYED: &str = "/query/";
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub(crate) struct Query {
     method: Method,
     /// The method's boolean argument: `only_local`, `linearizable` or `lost`.
@@ -48,6 +47,79 @@ pub(crate) struct Query {
 }
 
 impl Query {
+    /// The request with which a follower relays it, if only the leader serves it.
+    fn relay_path(&self) -> Option<String> {
+        Some(match self.method {
+            Method::Members => "/v1/members?passed=true".to_owned(),
+            Method::Nodes => "/v1/nodes?passed=true".to_owned(),
+            Method::RebalancePlan => "/v1/rebalance?passed=true".to_owned(),
+            Method::DrainPlan => {
+                format!("/v1/nodes/{}/drain?passed=true&lost={}", self.name, self.flag)
+            }
+            _ => return None,
+        })
+    }
+
+    /// The inverse of [`Query::relay_path`].
+    pub(super) fn relayed_as(uri: &Uri) -> Option<Self> {
+        let path = uri.to_string();
+        let name = path.split('/').nth(3).unwrap_or_default();
+        let flag = path.ends_with("lost=true");
+        [Method::Members, Method::Nodes, Method::RebalancePlan, Method::DrainPlan]
+            .into_iter()
+            .map(|method| Self { method, flag, name: name.to_owned(), may_relay: false })
+            .find(|query| query.relay_path().as_ref() == Some(&path))
+    }
+
+    /// Runs the call that serves the query, and collects the states of the node that it can have seen.
+    pub(super) async fn observe<T>(&self, call: impl Future<Output = T>) -> (T, Vec<Value>) {
+        let mut call = std::pin::pin!(call);
+        let mut states = Vec::new();
+        // The call sees the node only while it is polled.
+        let result = std::future::poll_fn(|cx| {
+            let world = world();
+            let machine = world.current_machine().expect("a node serves the call");
+            states.extend(local::expected(&world, machine, self));
+            call.as_mut().poll(cx)
+        });
+        (result.await, states)
+    }
+
+    /// The node that serves the query, which may be the leader, also judges it. The result lists what is untrue.
+    pub(super) fn judge(
+        &self,
+        begun: Micros,
+        states: &[Value],
+        result: Result<Routed<Value>, Error>,
+    ) -> Result<Value, Error> {
+        let world = world();
+        let machine = world.current_machine().expect("a node serves the call");
+        let asked = peers::Asked { world: &world, machine: machine.number, query: self, begun };
+        let verdict = match result {
+            // The leader has judged it.
+            Ok(Routed::Relayed(answer)) if answer.status.is_success() => Ok(()),
+            Ok(Routed::Relayed(answer))
+                if matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) =>
+            {
+                return Ok(json!({ "rejected": answer.json()["code"] }));
+            }
+            Ok(Routed::Relayed(answer)) => {
+                return Err(Error::unavailable(format!("relayed: {:?}", answer.body)));
+            }
+            Ok(Routed::Local(found)) => local::compare(&found, &Vec::from_iter(states))
+                .and_then(|()| asked.check(&found))
+                .map_err(|why| format!("{why} in {:.3000}", found.to_string())),
+            Err(error) => match asked.check_rejection(&error) {
+                Ok(()) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => {
+                    return Err(error);
+                }
+                Ok(()) => return Ok(json!({ "rejected": error.code })),
+                verdict => verdict,
+            },
+        };
+        Ok(json(&verdict.err().map(|why| format!("{} reports {why}", machine.name))))
+    }
+
     async fn ask(&self, service: &Service, cx: &Context) -> Result<Routed<Value>, Error> {
         fn encode(response: Routed<impl Serialize>) -> Routed<Value> {
             match response {
@@ -55,10 +127,7 @@ impl Query {
                 Routed::Relayed(answer) => Routed::Relayed(answer),
             }
         }
-        let relay = &Relay(
-            self.may_relay
-                .then(|| format!("{RELAYED}{}", json(&Self { may_relay: false, ..self.clone() }))),
-        );
+        let relay = &Relay(self.relay_path().filter(|_| self.may_relay));
         Ok(Routed::Local(match self.method {
             Method::Members => return service.members(cx, relay).await.map(encode),
             Method::Nodes => return service.nodes(cx, relay).await.map(encode),
@@ -144,36 +213,10 @@ impl Call for Query {
         }
     }
 
-    /// The node that serves the query, which may be the leader, also judges it. The result lists what is untrue.
     async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
-        let world = world();
-        let machine = world.current_machine().expect("a node serves the call");
-        let (begun, mut states, mut call) =
-            (world.now(), Vec::new(), Box::pin(self.ask(service, &cx)));
-        // The call sees the node only while it is polled.
-        let result = std::future::poll_fn(|cx| {
-            states.extend(local::expected(&world, machine, &self));
-            call.as_mut().poll(cx)
-        });
-        let result = result.await;
-        let asked = peers::Asked { world: &world, machine: machine.number, query: &self, begun };
-        let verdict = match result {
-            Ok(Routed::Relayed(answer)) if answer.status.is_success() => return Ok(answer.json()),
-            Ok(Routed::Relayed(answer)) => {
-                return Err(Error::unavailable(format!("relayed: {:?}", answer.body)));
-            }
-            Ok(Routed::Local(found)) => local::compare(&found, &Vec::from_iter(&states))
-                .and_then(|()| asked.check(&found))
-                .map_err(|why| format!("{why} in {:.3000}", found.to_string())),
-            Err(error) => match asked.check_rejection(&error) {
-                Ok(()) if !matches!(error.kind, Kind::NotFound | Kind::Conflict) => {
-                    return Err(error);
-                }
-                Ok(()) => return Ok(json!({ "rejected": error.code })),
-                verdict => verdict,
-            },
-        };
-        Ok(json(&verdict.err().map(|why| format!("{} reports {why}", machine.name))))
+        let begun = world().now();
+        let (result, states) = self.observe(Box::pin(self.ask(service, &cx))).await;
+        self.judge(begun, &states, result)
     }
 
     fn check(&self, _: &Request, result: &Result<Value, Error>) -> Result<(), String> {

@@ -34,9 +34,9 @@ pub(crate) struct Operation(Command, Option<String>);
 
 impl Operation {
     pub(crate) fn new(world: &World, command: Command, may_relay: bool) -> Self {
-        let mut commands = world.commands.borrow_mut();
-        commands.push(command.clone());
-        Self(command, may_relay.then(|| format!("/relayed/{}", commands.len() - 1)))
+        world.commands.update(|count| count + 1);
+        let path = command.relay_path().filter(|_| may_relay);
+        Self(command, path)
     }
 }
 

@@ -7,16 +7,20 @@ use crate::slots::pick;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_host::MembershipRequest;
+use holdfast_node::client::escape;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::keys::{Condition, Put};
 use holdfast_service::leader::{Progress, Relay, Routed};
 use holdfast_service::{Context, Need, Service};
+use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
 /// Once the faults have ended, a command must be done within this time.
 const DONE_WITHIN: Micros = 40 * SECOND;
+/// How long the leader waits for a relayed command.
+const RELAYED_TIMEOUT_MS: u64 = 200;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
@@ -56,7 +60,7 @@ fn routed<T>(response: Routed<T>, encode: impl FnOnce(T) -> Value) -> Result<Val
         Routed::Relayed(answer) => {
             crate::world::world().mark("relayed");
             let why = String::from_utf8_lossy(&answer.body);
-            Ok(if answer.status.is_success() {
+            Ok(if answer.status == StatusCode::OK {
                 Value::Null
             } else {
                 json!({ "done": false, "waits_for": why })
@@ -91,13 +95,33 @@ impl Command {
         }
     }
 
-    pub(crate) async fn execute(
-        self,
-        service: &Service,
-        cx: &Context,
-        relay: &Relay,
-    ) -> Result<(), Error> {
-        done(&self.respond(service, cx, relay).await?)
+    /// The request with which a follower relays it, if only the leader serves it.
+    pub(super) fn relay_path(&self) -> Option<String> {
+        let member = |name, verb| format!("members/{}/{verb}?", escape(name));
+        let start = match self {
+            Self::Change(name, request) => match request {
+                MembershipRequest::Join { votes, .. } => {
+                    format!("{}learner={}&", member(name, "join"), !votes)
+                }
+                MembershipRequest::Promote { .. } => member(name, "promote"),
+                MembershipRequest::Leave { lost: false, .. } => member(name, "leave"),
+                MembershipRequest::Leave { lost: true, .. } => member(name, "forget"),
+                MembershipRequest::Replace { by, .. } => {
+                    format!("{}with={}&", member(name, "replace"), escape(by))
+                }
+            },
+            Self::Lead(name) => member(name, "lead"),
+            Self::Drain { node, lost } => format!("nodes/{}/drain?lost={lost}&", escape(node)),
+            Self::Resume(node) => format!("nodes/{}/resume?", escape(node)),
+            Self::Rebalance => "rebalance?".to_owned(),
+            Self::Move { partition: (topic, number), to, lost } => {
+                format!("partitions/{}/{number}/move?to={}&lost={lost}&", escape(topic), escape(to))
+            }
+            Self::Abort(..) | Self::Complete { .. } | Self::Abandon(_) | Self::Rules(_) => {
+                return None;
+            }
+        };
+        Some(format!("/v1/{start}timeout_ms={RELAYED_TIMEOUT_MS}&passed=true"))
     }
 
     pub(super) async fn respond(
@@ -211,8 +235,7 @@ impl Command {
         self.intend(world);
         let deadline = world.now().max(world.setup.duration) + DONE_WITHIN;
         loop {
-            let attempt =
-                world.commands.borrow().len() + usize::try_from(world.now() / SECOND).unwrap_or(0);
+            let attempt = world.commands.get() + usize::try_from(world.now() / SECOND).unwrap_or(0);
             match self
                 .attempt(world, attempt, pick(&[1_000, 150, 2_500, 1_000, 600], attempt))
                 .await

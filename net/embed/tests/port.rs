@@ -1,0 +1,27 @@
+//! A simulated port for a member.
+
+use crate::cluster::eventually;
+use holdfast::{App, Builder, Error, Host};
+use holdfast_host::internal::Listener;
+use holdfast_sim_node::testbed::free_ports;
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// A new member fills two segments with zeros, so tests use small ones.
+const SEGMENT_BYTES: u64 = 2 << 20;
+
+pub(crate) struct Port(u16);
+
+impl Port {
+    pub(crate) fn reserve() -> Self {
+        Self(free_ports(1))
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.0).into()
+    }
+
+    pub(crate) async fn start<A: App>(&self, builder: Builder) -> Result<Host<A>, Error> {
+        let listener = eventually(async || Listener::bind(self.address()).await).await;
+        Ok(builder.start_on(self.address(), listener, SEGMENT_BYTES).await?.0)
+    }
+}

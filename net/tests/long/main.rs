@@ -1,0 +1,14 @@
+//! Tests in virtual time that take several CPU seconds: large values, and procedures with many steps.
+#![forbid(unsafe_code)]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod etcd_ranges;
+mod group_members;
+mod history;
+mod history_keys;
+mod moves;
+#[path = "../platform/mod.rs"]
+mod platform;
+mod replacing;
+mod tombstones;
