@@ -244,8 +244,13 @@ fn no_blanket_suppressions(source: &Source) -> Vec<Violation> {
 }
 
 /// The files of the simulators that select runs and report them.
-const SIM_IO_FILES: [&str; 4] =
-    ["src/main.rs", "src/lab/search.rs", "src/lab/failure.rs", "node/src/cli.rs"];
+const SIM_IO_FILES: [&str; 5] = [
+    "node/src/testbed/environment.rs",
+    "src/main.rs",
+    "src/lab/search.rs",
+    "src/lab/failure.rs",
+    "node/src/cli.rs",
+];
 
 /// Only tests and modules that do real I/O may suppress the determinism lints.
 fn exceptions_only_in_io_modules(source: &Source) -> Vec<Violation> {

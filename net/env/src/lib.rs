@@ -14,6 +14,7 @@ pub mod clock;
 mod disk;
 mod executor;
 pub mod process;
+mod process_state;
 mod simulation;
 mod task;
 mod task_set;

@@ -1,6 +1,6 @@
 //! The interface through which a simulator replaces the environment.
 
-use crate::process::Process;
+use crate::process_state::Process;
 use holdfast_consensus::event::Event;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{Entry, MemberId, Micros};

@@ -76,7 +76,8 @@ fn simulated_code_reads_no_real_clock_and_makes_no_unseeded_choice() {
         for call in ["Instant::now", "SystemTime::now", ".elapsed()"] {
             assert!(!code.contains(call), "{name} calls {call}; use holdfast_env::clock");
         }
-        let is_biased = |rest: &str| rest.trim_start().starts_with("biased;");
+        let is_biased =
+            |rest: &str| rest.trim_start_matches(['\n', ' ', '/']).starts_with("biased;");
         assert!(
             code.split("select! {").skip(1).all(is_biased),
             "{name} has a select! without `biased;`"
