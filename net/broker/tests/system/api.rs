@@ -165,7 +165,16 @@ async fn commands_are_typed_and_their_errors_have_kinds() {
     for first in [5, 2] {
         node.attach(&child, &parent, Duration::ZERO, Some(&[first])).await.expect("attached");
         let link = metadata.children(&parent).await.expect("read").remove(0);
-        assert_eq!(partition.cursor(&link).await, Ok(first));
+        // The guard keeps the cursor while the node applies an entry of its own, such as a placement.
+        let cursor = loop {
+            match partition.cursor(&link).await {
+                Err(error) if error.kind() == ErrorKind::Kept => {
+                    tokio::time::sleep(HEARTBEAT).await
+                }
+                result => break result,
+            }
+        };
+        assert_eq!(cursor, Ok(first));
         partition.advance(&link, 7).await.expect("advanced");
         assert_eq!(partition.cursor(&link).await, Ok(7));
         assert_eq!(kind(partition.advance(&link, 6).await), ErrorKind::Conflict);
