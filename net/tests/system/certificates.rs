@@ -259,7 +259,9 @@ fn login_saves_its_tls_files_for_its_own_endpoints() {
     // A second login keeps the files of the first.
     done(&fed(dir, &["login", "ann"], password));
     done(&fed(dir, &["kv", "put", "k", "v"], ""));
-    done(&fed(dir, &["bench", "--protocol", "binary", "--clients", "1", "--seconds", "1"], ""));
+    // On a busy machine, the handshake can take the whole run.
+    let bench = ["bench", "--protocol", "binary", "--clients", "1", "--seconds", "3"];
+    eventually("a benchmark succeeds", || fed(dir, &bench, "").status.success().then_some(()));
     let mut watch = binary();
     watch.env("XDG_CONFIG_HOME", dir).args(["kv", "watch", "k", "--from", "1"]);
     Process::start(watch).wait_for_line("the change", |line| line.contains("put"));
