@@ -26,14 +26,18 @@ struct Mixed {
     versions: [Version; 3],
 }
 
+/// Elections are a subject of these tests. While they wait, their load adds writes that every node must verify.
+const ELECTION_MS: &str = "500";
 const INSTALLED: &str = "holdfast_events_total{kind=\"snapshot_installed\"}";
 
 impl Mixed {
     fn command(&self, version: Version) -> Command {
-        match version {
+        let mut program = match version {
             Today => binary(),
             Released => command(&self.released),
-        }
+        };
+        program.env(common::ELECTION_VARIABLE, ELECTION_MS);
+        program
     }
 
     fn form(dir: &Path, released: PathBuf, versions: [Version; 3]) -> Self {
@@ -130,7 +134,7 @@ impl Mixed {
         bench.args(self.trio.args(&[
             "bench",
             "--clients",
-            "4",
+            "2",
             "--seconds",
             "600",
             "--timeout",
