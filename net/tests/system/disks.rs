@@ -1,6 +1,6 @@
 //! Disk faults under a running node: no space, and removed directories.
 
-use crate::common::{SMALL_DISK, eventually, get_json, http, single, single_after};
+use crate::common::{SMALL_DISK, eventually, get_json, http, single, single_after, stays_full};
 use serde_json::Value;
 use std::io::ErrorKind;
 
@@ -21,7 +21,7 @@ fn a_full_node_rejects_writes_and_serves_reads() {
                 acknowledged += 1;
                 None
             }
-            (507, body) => Some(body),
+            (507, body) => stays_full(port).then_some(body),
             // The write was in flight when the space ran out.
             (503, _) => None,
             other => panic!("{other:?}"),

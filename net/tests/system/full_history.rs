@@ -3,7 +3,7 @@
 use crate::common::etcd_client::*;
 use crate::common::history::{enable, parsed};
 use crate::common::probes::renew;
-use crate::common::{PATIENCE, SMALL_DISK, eventually, http, single_after};
+use crate::common::{PATIENCE, SMALL_DISK, eventually, http, single_after, stays_full};
 use serde_json::{Value, json};
 use std::time::Instant;
 
@@ -36,7 +36,9 @@ async fn leases_and_ttls_are_renewed_and_end_on_a_full_disk_and_after_a_restart(
     let dead = leased_key(&client, "dead", 8).await;
     let fill = || http(port, "PUT", "/v1/kv/fill", &[b'x'; 64 << 10]).0;
     let mut status = 200;
-    while status == 200 {
+    let until = Instant::now() + PATIENCE;
+    while status == 200 || status == 507 && !stays_full(port) {
+        assert!(Instant::now() < until, "the store never filled: {}", node.text());
         assert_eq!(renew(&client, dead).await, 8);
         status = fill();
     }

@@ -2,7 +2,8 @@
 
 use crate::common::status::{id, last_words, leads, member};
 use crate::common::{
-    Cluster, SMALL_DISK, binary, binary_after, command, eventually, http, kill, metric, stderr,
+    Cluster, SMALL_DISK, binary, binary_after, command, eventually, http, kill, metric, stays_full,
+    stderr,
 };
 use crate::released;
 use rustix::process::Signal;
@@ -40,7 +41,8 @@ fn leadership_goes_to_a_preferred_member_with_space_also_at_a_stop() {
     eventually("n4 has no space", || {
         let path = format!("/v1/kv/k{}", keys.next()?);
         assert_eq!(http(cluster.port, "PUT", &path, &vec![b'x'; 50_000]).0, 200);
-        (metric(cluster.port + 3, "holdfast_disk_full") == 1).then_some(())
+        (metric(cluster.port + 3, "holdfast_disk_full") == 1 && stays_full(cluster.port + 3))
+            .then_some(())
     });
     let why = eventually("the leader knows", || {
         let why = stderr(&cluster.run_at(1, &["cluster", "transfer", "n4", "--timeout", "2"]));

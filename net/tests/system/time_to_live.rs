@@ -1,6 +1,6 @@
 //! A lease on a full disk.
 
-use crate::common::{SMALL_DISK, eventually, http, single_after};
+use crate::common::{SMALL_DISK, eventually, http, single_after, stays_full};
 use serde_json::{Value, json};
 
 #[test]
@@ -16,7 +16,7 @@ fn a_broker_renews_its_lease_on_a_full_disk() {
         written += 1;
         http(port, "PUT", &format!("/v1/kv/k{written}?timeout_ms=3000"), &[b'x'; 20_000]).0
     };
-    eventually("the disk is full", || (put() == 507).then_some(()));
+    eventually("the disk is full", || (put() == 507 && stays_full(port)).then_some(()));
     let heartbeat = json!({ "instance": "a", "fence": lease["fence"] }).to_string();
     for _ in 0..10 {
         let renewed = http(port, "POST", "/v1/brokers/n1/heartbeat", heartbeat.as_bytes());

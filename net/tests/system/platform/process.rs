@@ -1,6 +1,6 @@
 //! Runs the `holdfast` executable.
 
-use crate::common::{PATIENCE, eventually, single_command, wait_ready};
+use crate::common::{PATIENCE, eventually, get_json, single_command, wait_ready};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -14,6 +14,14 @@ const PATIENT_ELECTION_MS: &str = "2000";
 /// Shell words for [`binary_after`]. A file size limit simulates a full disk, and needs no privileges. Blocks have
 /// 512 bytes in some shells and 1024 in others, so the limit is 2 MiB or 4.
 pub(crate) const SMALL_DISK: &str = "trap '' XFSZ; ulimit -f 4096; ";
+
+/// True if a node on a [`SMALL_DISK`] will not accept another write. It also rejects writes when only the reserve for
+/// a checkpoint exceeds the limit, but that ends if the checkpoint fits.
+pub(crate) fn stays_full(port: u16) -> bool {
+    let status = get_json(port, "/v1/status?scope=local");
+    let reason = status["disk_full"].as_str().unwrap_or_default();
+    reason.contains("too large") && !reason.contains("store/reserve")
+}
 
 pub(crate) fn binary() -> Command {
     command(Path::new(env!("CARGO_BIN_EXE_holdfast")))
