@@ -3,14 +3,13 @@
 //! The directories are under `fixtures`. The binaries are too large for the repository; see [`Release::program`].
 #![allow(dead_code, reason = "each test file uses its own part of this module")]
 
-use super::common::{command, eventually, get_raw, http};
+use super::common::{get_raw, http};
 use super::prerequisite;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 /// A released version, by the commit that names its fixtures. Older versions come first.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,40 +48,17 @@ impl Release {
         tar::Archive::new(tar.stdout.as_slice()).unpack(into).expect("the archive is intact");
     }
 
-    /// Its binary: the one that `.ci/released/build` made, or `COMMIT/holdfast.xz` in the directory that
-    /// `RELEASED_BINARIES` names, which needs `xz`. Without either, the test is [skipped or fails](prerequisite::missing).
+    /// The binary that `.ci/released/build` made. Without it, the test is [skipped or fails](prerequisite::missing).
     pub(crate) fn program(self) -> Option<PathBuf> {
-        static FOUND: [OnceLock<Option<PathBuf>>; 5] = [const { OnceLock::new() }; 5];
-        let found = FOUND[self as usize].get_or_init(|| self.find_program()).clone();
-        if found.is_none() {
-            let commit = self.commit();
-            let remedy = format!("run .ci/released/build {commit}");
-            prerequisite::missing(&format!("the binary of release {commit}"), &remedy);
+        let commit = self.commit();
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/releases");
+        let program = releases.join(commit).join("holdfast");
+        if program.exists() {
+            return Some(program);
         }
-        found
-    }
-
-    fn find_program(self) -> Option<PathBuf> {
-        let (root, commit) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), self.commit());
-        let built = root.join(format!("target/releases/{commit}/holdfast"));
-        if built.exists() {
-            return Some(built);
-        }
-        let archives = root.join(std::env::var_os("RELEASED_BINARIES")?);
-        let packed = fs::File::open(archives.join(commit).join("holdfast.xz"));
-        let (packed, dir) = (packed.ok()?, Path::new(env!("CARGO_TARGET_TMPDIR")));
-        let file = tempfile::NamedTempFile::new_in(dir).expect("a file");
-        let mut xz = Command::new("xz");
-        xz.arg("--decompress").stdin(packed).stdout(file.reopen().expect("the file is ours"));
-        assert!(xz.status().ok()?.success(), "the archive is intact");
-        drop(xz);
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        fs::set_permissions(file.path(), mode).expect("the file is ours");
-        let program = dir.join(format!("holdfast-{commit}"));
-        drop(file.persist(&program).expect("renamed"));
-        // A process that another test spawned meanwhile has the file open for writing until it calls exec.
-        eventually("the binary runs", || command(&program).arg("--version").output().ok());
-        Some(program)
+        let remedy = format!("run .ci/released/build {commit}");
+        prerequisite::missing(&format!("the binary of release {commit}"), &remedy);
+        None
     }
 }
 
