@@ -458,7 +458,11 @@ impl<'f, F: DiskFile> Window<'f, F> {
         if !inside {
             let want = (len as u64).max(Self::AHEAD).min(self.limit - offset);
             let want = usize::try_from(want).map_err(io::Error::other)?;
-            self.buffer.resize(want, 0);
+            // `resize` would copy the old content, and fill byte by byte in an unoptimised build.
+            if self.buffer.len() < want {
+                self.buffer = vec![0; want];
+            }
+            self.buffer.truncate(want);
             // A later call must not mistake the partly filled buffer for file content.
             if let Err(e) = self.file.read_at(offset, &mut self.buffer) {
                 self.buffer.clear();
