@@ -46,10 +46,10 @@ pub fn shrink_to(file: &impl DiskFile, bytes: u64) -> io::Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
-    #[cfg(target_os = "linux")]
     #[test]
     fn all_out_of_space_errors_are_recognised() {
         let numbers = [("ENOSPC", 28, true), ("EDQUOT", 122, true), ("EFBIG", 27, true)];
