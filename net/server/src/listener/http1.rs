@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
+use tokio::task::coop::unconstrained;
 
 /// A request body that records whether it was read completely.
 struct TrackedBody {
@@ -193,11 +194,13 @@ async fn serve_http1(
         .serve_connection(TokioIo::new(socket), requests);
     let overdue = tokio::select! {
         biased;
-        _ = stop.changed() => Some(Phase::Busy),
+        // Read first, because a shutdown discards a request that has arrived but was not read.
         ended = &mut connection => {
             log_error(ended);
             None
         }
+        // A busy connection may have used up the task's budget.
+        _ = unconstrained(stop.changed()) => Some(Phase::Busy),
         phase = state.overdue() => Some(phase),
     };
     if let Some(phase) = overdue.filter(|phase| *phase != Phase::Head) {

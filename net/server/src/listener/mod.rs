@@ -409,6 +409,26 @@ mod tests {
     use tokio::sync::Notify;
 
     #[test]
+    fn a_request_that_arrived_before_the_stop_gets_its_response() {
+        Testbed::run(async {
+            let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
+            let address = listener.local_addr().expect("bound").to_string();
+            let server = Server::router_on(listener, Router::new(), Arc::default(), 1);
+            let mut client = Transport::connect(&address).await.expect("connected");
+            client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
+            sleep(Duration::from_secs(1)).await;
+
+            let (stopping, stopped) = watch::channel(());
+            stopping.send_replace(());
+            server.accept(&stopped).await.expect("accepted");
+
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.expect("an orderly close");
+            assert!(response.starts_with("HTTP/1.1 404"), "{response:?}");
+        });
+    }
+
+    #[test]
     fn listeners_share_one_connection_limit() {
         Testbed::run(async {
             let listener =
