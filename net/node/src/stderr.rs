@@ -51,7 +51,8 @@ pub fn note(what: impl fmt::Display) {
 }
 
 fn write_line(to: &mut impl Write, line: impl fmt::Display) {
-    if writeln!(to, "{line}").is_err() {
+    // With one write, the lines of processes that share standard error do not interleave.
+    if to.write_all(format!("{line}\n").as_bytes()).is_err() {
         LOST.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -119,6 +120,27 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Err(io::ErrorKind::StorageFull.into())
         }
+    }
+
+    /// Records each write separately.
+    struct Writes(Vec<Vec<u8>>);
+
+    impl Write for Writes {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.push(bytes.to_vec());
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_line_is_one_write() {
+        let mut writes = Writes(Vec::new());
+        write_line(&mut writes, "a line");
+        assert_eq!(writes.0, [b"a line\n"]);
     }
 
     #[test]
