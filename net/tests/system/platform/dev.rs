@@ -39,8 +39,10 @@ impl Dev {
 
     /// Waits until `dev` prints the restart command of a node that has ended.
     pub(crate) fn restart_line(&self, name: &str) -> String {
+        // The name alone can also occur in that of a temporary directory.
+        let config = format!("/{name}.toml");
         self.process.wait_for_line("the line that starts it again", |line| {
-            line.contains("holdfast serve --config ") && line.contains(name)
+            line.contains("holdfast serve --config ") && line.contains(&config)
         })
     }
 
