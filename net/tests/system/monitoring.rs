@@ -20,6 +20,7 @@ fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
         data_dir: Some(trio.data(2)),
         initial_members: Some((0..3).map(member).collect()),
         segment_bytes: Some(65536),
+        election_min_ms: Some(crate::common::PATIENT_ELECTION_MS),
         ..Settings::default()
     };
     let whole = Command::KvPut { key: "k".into(), value: "v".into() }.encode(None);

@@ -10,7 +10,7 @@ use std::time::Instant;
 /// Sets the election timeout of a node, unless it has a flag for that.
 pub(crate) const ELECTION_VARIABLE: &str = "HOLDFAST_ELECTION_MIN_MS";
 /// A node on a busy machine can stall for a second, and that must not start an election.
-const PATIENT_ELECTION_MS: &str = "2000";
+pub(crate) const PATIENT_ELECTION_MS: u64 = 2000;
 /// Shell words for [`binary_after`]. A file size limit simulates a full disk, and needs no privileges. Blocks have
 /// 512 bytes in some shells and 1024 in others, so the limit is 2 MiB or 4.
 pub(crate) const SMALL_DISK: &str = "trap '' XFSZ; ulimit -f 4096; ";
@@ -81,7 +81,7 @@ impl Process {
     /// A node gets patient timers, unless the command sets its own.
     pub(crate) fn start(mut command: Command) -> Self {
         if !command.get_envs().any(|(name, value)| name == ELECTION_VARIABLE && value.is_some()) {
-            command.env(ELECTION_VARIABLE, PATIENT_ELECTION_MS);
+            command.env(ELECTION_VARIABLE, PATIENT_ELECTION_MS.to_string());
         }
         let mut child = command
             .stdin(Stdio::null())
