@@ -8,7 +8,7 @@
 #                        [--http-base 7640] [--peer-base 7740] [--clients 8] [--seed N]
 #                        [--protocol http|binary]
 #
-# Every third round leaves the node down long enough that its entries are compacted meanwhile, so
+# Every third round leaves the node down until the others have compacted the entries that it lacks, so
 # that it has to be caught up by a snapshot. Exit status: 0 good, 1 something is lost, 3 otherwise.
 set -u -o pipefail
 
@@ -60,11 +60,22 @@ wait_ready() {
     sleep 0.05
   done
 }
+metric() { curl -s "$1/metrics" | sed -n "s/^$2 //p"; }
+wait_compacted() { # wait_compacted URL: until this node has compacted every entry that it has now, and one more
+  local until=$((SECONDS + 120))
+  local last
+  last=$(metric "$1" holdfast_last_log_index)
+  [ -n "$last" ] || fail "$1 reports no metrics"
+  until [[ $(metric "$1" holdfast_first_log_index) -gt $((last + 1)) ]]; do
+    [ $SECONDS -lt $until ] || fail "$1 has not compacted entry $last within 120 s"
+    sleep 0.2
+  done
+}
 # Counters live in the process: they are read before a node is killed, and at the end.
 installs=0
 count_installs() {
   local n
-  n=$(curl -s "$1/metrics" | sed -n 's/^holdfast_events_total{kind="snapshot_installed"} //p')
+  n=$(metric "$1" 'holdfast_events_total{kind="snapshot_installed"}')
   installs=$((installs + ${n:-0}))
 }
 
@@ -94,15 +105,20 @@ for round in $(seq 1 "$rounds"); do
     wait "${owned[$name]}" 2>/dev/null
   else
     # The first time it was a child of dev, which prints the line that starts it again.
-    until line[$name]=$(grep -E "^[^ ]*holdfast serve --config [^ ]*$name[^ ]*$" "$dir/dev.out"); do sleep 0.02; done
+    until line[$name]=$(grep -E "^[^ ]*holdfast serve --config [^ ]*/$name[.]toml$" "$dir/dev.out"); do sleep 0.02; done
   fi
   down=$(((RANDOM % 5) * 100))
-  [ $((round % 3)) -ne 0 ] || down=2000
   sleep "$((down / 1000)).$(printf %03d $((down % 1000)))"
+  outage="for $down ms"
+  if [ $((round % 3)) -eq 0 ]; then
+    wait_compacted "${urls[(i + 1) % 3]}"
+    wait_compacted "${urls[(i + 2) % 3]}"
+    outage='until the others had compacted their logs'
+  fi
   ${line[$name]} >>"$dir/$name.again.log" 2>&1 &
   owned[$name]=$!
   wait_ready "$url"
-  echo "round $round: killed $name (process $pid), down for $down ms, ready again"
+  echo "round $round: killed $name (process $pid), down $outage, ready again"
 done
 
 kill -TERM $bench; wait $bench; bench=
@@ -123,5 +139,5 @@ for _ in $(seq 100); do
 done
 "$bin" status "${endpoints[@]}"
 [ "$same" = 3 ] || fail "the members do not agree on applied index and digest"
-[ "$installs" -gt 0 ] || fail "no snapshot was installed: the rounds were too short"
+[ "$installs" -gt 0 ] || fail "no snapshot was installed; that takes at least three rounds"
 echo "kill9: $rounds rounds, $(cat "$dir/acked" "$dir/swapped" | wc -l) recorded writes, $installs snapshots installed, nothing lost, nothing twice"
