@@ -3,8 +3,8 @@
 #![expect(clippy::disallowed_methods, reason = "the command works on files, and so does its test")]
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use tempfile::TempDir;
 
 const BEFORE: &str = "fn majority(n: usize) -> usize {
     // Half of them are no majority (rule 7).
@@ -30,15 +30,12 @@ fn patch(at: usize, lines: &str) -> String {
     format!("{HEADER}--- a/src/rules.rs\n+++ b/src/rules.rs\n{hunk}")
 }
 
-struct Repository(PathBuf);
+struct Repository(TempDir);
 
 impl Repository {
-    fn new(name: &str) -> Self {
-        let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        if root.exists() {
-            fs::remove_dir_all(&root).expect("the one of an earlier run goes");
-        }
-        fs::create_dir_all(root.join("sim/mutants")).expect("a directory");
+    fn new() -> Self {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(root.path().join("sim/mutants")).expect("a directory");
         let repository = Self(root);
         repository.git(&["init", "-q"]);
         repository.write("src/rules.rs", BEFORE);
@@ -54,18 +51,18 @@ impl Repository {
     }
 
     fn write(&self, path: &str, text: &str) {
-        let path = self.0.join(path);
+        let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("in a folder")).expect("a directory");
         fs::write(path, text).expect("a file");
     }
 
     fn read(&self, path: &str) -> String {
-        fs::read_to_string(self.0.join(path)).expect("a file")
+        fs::read_to_string(self.0.path().join(path)).expect("a file")
     }
 
     fn git(&self, words: &[&str]) -> String {
         let mut command = Command::new("git");
-        command.current_dir(&self.0).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        command.current_dir(self.0.path()).env("GIT_CONFIG_GLOBAL", "/dev/null");
         command.args(["-c", "user.name=t", "-c", "user.email=t@example.com"]).args(words);
         let output = command.output().expect("git runs");
         assert!(output.status.success(), "git {words:?}: {output:?}");
@@ -80,7 +77,7 @@ impl Repository {
     /// Commits changes to the sources: a renamed file, a reworded comment and a reversed
     /// comparison.
     fn change_sources(&self) {
-        fs::remove_file(self.0.join("src/rules.rs")).expect("it moves");
+        fs::remove_file(self.0.path().join("src/rules.rs")).expect("it moves");
         let after = BEFORE.replace(" (rule 7)", ", or two could decide").replace("a > b", "b < a");
         self.write("core/src/quorum.rs", &format!("//! Rules.\n\n{after}"));
         self.commit("second");
@@ -88,14 +85,14 @@ impl Repository {
 
     fn mutants(&self, words: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-sim"));
-        command.arg("mutants").arg("--root").arg(&self.0).args(words);
+        command.arg("mutants").arg("--root").arg(self.0.path()).args(words);
         command.output().expect("it runs")
     }
 }
 
 #[test]
 fn patches_follow_their_sources_and_conflicts_are_listed() {
-    let repository = Repository::new("rebase-follows");
+    let repository = Repository::new();
     repository.change_sources();
     assert_eq!(repository.mutants(&["--check"]).status.code(), Some(1), "none applies any more");
     let clash = repository.read("sim/mutants/clash.patch");
@@ -131,7 +128,7 @@ fn patches_follow_their_sources_and_conflicts_are_listed() {
 
 #[test]
 fn missing_or_mismatched_commit_changes_nothing() {
-    let repository = Repository::new("rebase-refuses");
+    let repository = Repository::new();
     repository.change_sources();
     assert_eq!(repository.mutants(&["--rebase", "no-such-commit"]).status.code(), Some(3));
     let output = repository.mutants(&["--rebase", "HEAD"]);
