@@ -173,8 +173,11 @@ fn a_broker_rejects_records_if_it_cannot_resolve_the_topic() {
     cluster.granted(1, "append orders/0 first");
     [2, 3].into_iter().for_each(|node| cluster.kill(node));
     for verb in ["append", "send"] {
-        let why = cluster.ask(1, &format!("{verb} orders/0 unsure")).expect_err(verb);
-        assert!(why.contains("no leader"), "{why}");
+        // If this node was the leader, a request can time out before it steps down.
+        cluster.eventually("the rejection says that there is no leader", || {
+            let why = cluster.ask(1, &format!("{verb} orders/0 unsure")).expect_err(verb);
+            why.contains("no leader").then_some(())
+        });
         cluster.granted(1, &format!("{verb} {exactly} {verb}"));
     }
     assert_eq!(cluster.read_through(1, "orders", "send"), ["first", "append", "send"]);
