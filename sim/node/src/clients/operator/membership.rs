@@ -1,9 +1,11 @@
 //! Adds, removes and replaces members.
 
 use super::call::has_goal;
-use super::{Command, partitions, rules};
+use super::{Command, partitions, rules, voters};
 use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually};
+use crate::clients::{self, leases};
+use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
@@ -154,9 +156,14 @@ pub(crate) async fn join(world: &Rc<World>, slot: &Slot) {
         change(world, machine, MembershipRequest::Join { name: name.clone(), votes: false }).await;
         sleep(slot.variant as u64 * 2_000).await;
         if world.setup.distance == 0 && world.is_turbulent() && slot.one_in("leaves again", 4) {
-            return leave(world, machine.number).await;
+            leave(world, machine.number).await;
+            if slot.one_in("stays away", 4) {
+                return;
+            }
+            start_empty(world, machine, false);
+        } else {
+            change(world, machine, MembershipRequest::Promote { name: name.clone() }).await;
         }
-        change(world, machine, MembershipRequest::Promote { name: name.clone() }).await;
     }
     change(world, machine, MembershipRequest::Join { name: name.clone(), votes: true }).await;
     world.mark("joined");
@@ -227,6 +234,24 @@ pub(crate) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
     }
 }
 
+/// Another follower applies a change of this member late. Meanwhile it gets a heartbeat of the member's broker.
+async fn beside_a_lagging_node(
+    world: &Rc<World>,
+    changed: usize,
+    change: impl Future<Output = ()>,
+) {
+    let is_bystander = |voter: &usize| *voter != changed && !world.machines[*voter].leads();
+    let lagging = voters(world).into_iter().find(is_bystander);
+    let lagging = lagging.filter(|_| world.is_turbulent() && world.setup.uses(Feature::Brokers));
+    let Some(lagging) = lagging else { return change.await };
+    world.machines[lagging].stall("apply", world.setup.duration.min(world.now() + SECOND));
+    change.await;
+    if world.is_turbulent() {
+        let kind = leases::Method::BrokerHeartbeat.name();
+        clients::call(world, Slot::plain(world, kind).at(lagging)).await;
+    }
+}
+
 /// Destroys a voter's state, and replaces it with an empty node of the same name.
 pub(crate) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
     let (machine, keeps_data) = (&world.machines[number], slot.variant.is_multiple_of(2));
@@ -254,8 +279,8 @@ pub(crate) async fn replace(world: &Rc<World>, number: usize, slot: &Slot) {
         let join = MembershipRequest::Join { name: name.clone(), votes: true };
         Command::Change(name.clone(), join).attempt(world, 1, 300).await.ok();
     }
-    change(world, machine, MembershipRequest::Replace { name: name.clone(), by: name.clone() })
-        .await;
+    let request = MembershipRequest::Replace { name: name.clone(), by: name.clone() };
+    beside_a_lagging_node(world, number, change(world, machine, request)).await;
     let now = {
         let ledger = world.ledger.borrow();
         [ledger.metadata.members(), ledger.streams.members()]
