@@ -132,14 +132,23 @@ impl<D: Disk> Log<D> {
     ) -> Result<Self, LogFault> {
         options.check()?;
         let (mut found, checked) = (None, admit.is_some());
-        let opened = recovery::open(&disk, owner, &options, Start::Fresh, &mut |state| {
+        let mut check = |state: &State| {
             let Some(admit) = admit.as_deref_mut() else { return Ok(()) };
             let published = SnapshotFiles::find(&disk)?;
             // Check the log as stored. Resetting it to the snapshot first would hide lost entries.
             let recovered = Recovered { snapshot: published.last().cloned(), ..state.recovered() };
             found = Some(published);
             admit(&recovered).map_err(LogFault::Refused)
-        })?;
+        };
+        let opened = match recovery::open(&disk, owner, &options, Start::Fresh, &mut check) {
+            // An earlier start has used the reserved spare. The space of the next snapshot is all that is left.
+            Err(LogFault::Full { .. }) => {
+                let released = SnapshotFiles::open(disk.clone(), None)?.release_space();
+                released.map_err(|error| poison("release the space of a snapshot", error))?;
+                recovery::open(&disk, owner, &options, Start::Fresh, &mut check)?
+            }
+            opened => opened?,
+        };
         let snapshots = match opened.fenced {
             Some(_) => SnapshotFiles::open_read_only(disk.clone())?,
             None => SnapshotFiles::open(disk.clone(), found)?,

@@ -528,6 +528,23 @@ fn full_disk_rejects_before_writing() {
     assert_eq!(open(&disk.crash(&mut LoseAll)).unwrap().recovered().last, LogId::new(1, 22));
 }
 
+/// Each start uses a spare segment, and a full disk cannot replace it.
+#[test]
+fn repeated_starts_on_a_full_disk_use_the_space_of_the_next_snapshot() {
+    let mut disk = MemDisk::new();
+    let log = open(&disk).unwrap();
+    log.snapshots().reserve_space(1 << 20, &mut (4 << 20)).unwrap();
+    drop(log);
+    let size = disk.used() + 512;
+    for index in 1..=6 {
+        disk = disk.kill();
+        disk.set_budget(Some(size));
+        let mut log = open(&disk).unwrap_or_else(|fault| panic!("start {index}: {fault}"));
+        assert_eq!(log.recovered().last.index, Index(index - 1));
+        append(&mut log, index, index, index);
+    }
+}
+
 /// Commands leave room for votes, and the reserved spare lets the log open on a full disk.
 #[test]
 fn full_disk_allows_votes_and_restart() {
