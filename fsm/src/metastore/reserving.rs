@@ -77,6 +77,7 @@ impl<D: Disk> Metastore<D> {
             space.low = Some("a checkpoint waits for space".to_owned());
             space.invalidate();
         }
+        space.applied = self.header.last.index;
         space.update(store, sizes, borrowed)?;
         let (status, is_compacting) = (space.status, self.review_compaction(store)?);
         self.slot.publish_space(status, is_compacting);

@@ -89,8 +89,8 @@ pub struct DiskUsage {
 #[derive(Copy, Clone, Debug, Default)]
 pub(super) struct Shares {
     pub(super) usage: DiskUsage,
-    /// The usable space if no other program used the volume.
-    pub(super) alone: u64,
+    /// The space that all groups divide.
+    pub(super) usable: u64,
     pub(super) log: u64,
     /// The store's file with its ballast.
     pub(super) store: u64,
@@ -224,7 +224,7 @@ impl DiskBudget {
                 set_aside: set_aside + stale,
                 shortage: limits.shortage(&report, live),
             },
-            alone: report.alone,
+            usable: layout.usable(volume.planned),
             log: layout.log_share(usable),
             store: layout.store_share(usable, own.pages),
             unused: self.setting.map_or(UNLIMITED, left_of),

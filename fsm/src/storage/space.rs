@@ -11,6 +11,7 @@ use super::ballast::Ballast;
 use super::budget::{DiskBudget, DiskUsage, Shares, Sizes, scaled, snapshot_bytes};
 use super::budget::{HALF_EMPTY_FACTOR, SHORT_HISTORY_BYTES};
 use super::{Density, Engine, Meta, disk_fault};
+use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogReader, SnapshotStore};
 use holdfast_log::disk::{Disk, is_full};
@@ -21,6 +22,8 @@ use std::sync::{Arc, Mutex};
 
 /// The bounds of the smallest ballast, which is a 32nd of the state.
 const BALLAST_RANGE: (u64, u64) = (1 << 20, 32 << 20);
+/// On a small disk, the smallest ballast is at most this fraction of the usable space.
+const BALLAST_DIVISOR: u64 = 96;
 /// With this many times the state free, the space of a snapshot is held only for a short history. If another program
 /// fills the volume at once, the cluster trims the rest. If it does so gradually, there is time to reserve more.
 const AMPLE_FACTOR: u64 = 4;
@@ -61,6 +64,8 @@ pub(crate) struct Space<D: Disk> {
     /// The reason why the group is low.
     pub(crate) low: Option<String>,
     pub(crate) status: Status,
+    /// The last entry that a snapshot could cover.
+    pub(crate) applied: Index,
     sizes: Sizes,
     shares: Shares,
     /// The next measurement includes the whole volume.
@@ -116,6 +121,7 @@ impl<D: Disk> Space<D> {
             log,
             low,
             status,
+            applied: Index(0),
             sizes,
             shares,
             needs_survey: true,
@@ -134,7 +140,8 @@ impl<D: Disk> Space<D> {
     }
 
     fn ballast_min(&self) -> u64 {
-        (self.sizes.state / 32).clamp(BALLAST_RANGE.0, BALLAST_RANGE.1).min(self.shares.alone / 96)
+        let by_state = (self.sizes.state / 32).clamp(BALLAST_RANGE.0, BALLAST_RANGE.1);
+        by_state.min(self.shares.usable / BALLAST_DIVISOR)
     }
 
     /// Call it once a second. The next update measures the disk.
@@ -348,11 +355,21 @@ impl<D: Disk> Space<D> {
         let (Status { room, spare, .. }, segment) = (self.status, self.budget.segment_bytes);
         let limit = 2 * (self.shares.log + segment);
         let can_snapshot = room + spare + lent >= self.sizes.state;
-        self.log.iter().for_each(|(log, _)| log.limit_growth(can_snapshot.then_some(limit)));
+        let is_limited = can_snapshot && !self.waits_for_commit();
+        self.log.iter().for_each(|(log, _)| log.limit_growth(is_limited.then_some(limit)));
         let lacks_spare = room + spare < self.sizes.state;
         self.cornered_log =
             (lacks_spare && room < segment).then(|| self.cornered_log.unwrap_or(log));
         lacks_spare && log > self.cornered_log.unwrap_or(limit).min(limit)
+    }
+
+    /// True if applying has stopped before the end of the oldest segment, so that no snapshot can release it.
+    ///
+    /// Invariant: the limit never blocks a commit for good. A new leader commits older entries only by appending one.
+    fn waits_for_commit(&self) -> bool {
+        let log = self.log.as_ref().and_then(|(log, _)| log.space()).unwrap_or_default();
+        let is_unapplied = |(last, _): &(Index, u64)| self.applied < *last;
+        self.quiet_seconds > 0 && log.segments.first().is_some_and(is_unapplied)
     }
 
     /// Holds the reserve for a checkpoint that needs `cost` new bytes. Only the smallest ballast is required.
@@ -365,14 +382,18 @@ impl<D: Disk> Space<D> {
         if exceeds_share || self.quiet_seconds > 0 && ballast > 2 * wanted {
             self.ballast.shrink(|_| wanted)?;
         }
+        // A state that is set aside borrows the spare. Holding it anyway would leave no room to the logs of both groups.
+        let withheld = self.shares.set_aside.min(2 * self.margin());
+        if *room < withheld && self.status.spare > 0 {
+            self.snapshots().map_or(Ok(()), SnapshotFiles::release_space)?;
+            *room += self.status.spare;
+        }
         let required = if ballast < least { self.ballast.grow(least, room) } else { Ok(()) };
         let is_ample = *room + self.status.spare >= AMPLE_FACTOR * state;
         let reserved = if is_ample { state.min(live + SHORT_HISTORY_BYTES) } else { state };
         // The size advances in steps, so that most calls allocate nothing.
         let snapshot =
             (snapshot_bytes(reserved) + 1).next_multiple_of(least.next_power_of_two().div_ceil(4));
-        // A state that is set aside borrows the spare. Taking it anyway would leave no room to the logs of both groups.
-        let withheld = self.shares.set_aside.min(2 * self.margin());
         let spare = self
             .snapshots()
             .map_or(Ok(()), |files| files.reserve_space_leaving(snapshot, room, withheld));
@@ -394,6 +415,75 @@ impl<D: Disk> Space<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_consensus::io::Persist;
+    use holdfast_consensus::traits::LogStore;
+    use holdfast_consensus::{Body, Entries, Entry, HardState, LogId, MemberId, Seq, Term};
+    use holdfast_log::{Log, LogOptions, MemDisk, Owner};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+
+    fn appends(log: &mut Log<MemDisk>, index: u64) -> bool {
+        let body = Body::Command(vec![1; 10_000].into());
+        let entry = Entry { id: LogId::new(1, index), time: index, body };
+        let batch = Persist {
+            seq: Seq(index),
+            truncate_from: None,
+            append: Entries::new(vec![entry]).expect("it is one entry"),
+            hard: Some(HardState { term: Term(1), voted_for: None }),
+        };
+        log.persist(&[batch]).is_ok()
+    }
+
+    fn open(disk: &MemDisk) -> (Log<MemDisk>, Space<MemDisk>) {
+        let owner = Owner { member: MemberId(1), ..Owner::default() };
+        let options = LogOptions { segment_bytes: SEGMENT_BYTES };
+        let log = Log::open(disk.clone(), owner, options).expect("the disk works");
+        let mut space = Space::new(disk.clone(), 0);
+        space.budget = Arc::new(DiskBudget::new(None, SEGMENT_BYTES));
+        space.log = Some((log.reader(), log.snapshots()));
+        (log, space)
+    }
+
+    #[test]
+    fn a_log_of_uncommitted_entries_may_outgrow_its_limit() {
+        let (mut log, mut space) = open(&MemDisk::new());
+        space.limit_log(0, 0);
+        let rejected =
+            (1..100).find(|index| !appends(&mut log, *index)).expect("the log has a limit");
+        space.tick(0);
+        for (applied, grows) in [(rejected - 1, false), (0, true)] {
+            space.applied = Index(applied);
+            space.limit_log(0, 0);
+            assert_eq!(appends(&mut log, rejected), grows, "with {applied} applied");
+        }
+    }
+
+    #[test]
+    fn a_state_that_is_set_aside_gets_the_space_of_the_spare_back() {
+        let disk = MemDisk::new();
+        let (log, mut space) = open(&disk);
+        disk.make_dir("store").expect("the disk works");
+        log.snapshots().reserve_space(1 << 20, &mut (2 << 20)).expect("there is space");
+        space.count(0).expect("the disk works");
+        space.sizes.state = 3 << 20;
+        space.shares.set_aside = 3 << 20;
+        let mut room = 0;
+        space.refill(space.ballast_min(), 0, &mut room).expect_err("a snapshot does not fit");
+        assert!(room >= 2 * space.margin().min(1 << 20), "{room} bytes are left for the logs");
+    }
+
+    #[test]
+    fn the_ballast_does_not_depend_on_the_space_of_other_programs() {
+        let ballast = |capacity| {
+            let disk = MemDisk::new();
+            disk.set_capacity(Some(capacity));
+            disk.set_budget(Some(5 << 20));
+            let mut space = Space::new(disk, 0);
+            space.count(0).expect("the disk works");
+            space.ballast_min()
+        };
+        assert_eq!(ballast(10 << 20), ballast(5 << 20));
+    }
 
     #[test]
     fn a_dense_file_that_has_taken_the_space_of_a_snapshot_is_compacted() {

@@ -14,7 +14,6 @@ use crate::clients::operator::voters;
 use crate::clients::request::{Request, json};
 use crate::clients::streams;
 use crate::clients::watcher::Watch;
-use crate::storage::disks::Contents;
 use crate::storage::errors::plan_failure;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
@@ -389,7 +388,10 @@ async fn add_survivors(
     let mut survivors = [old.copies[first.number].clone(), records::copies(second)].concat();
     match image.filter(|_| !is_renamed) {
         Some(image) => restore_on(drill, second, image).await,
-        None => set_aside_on(world, second).await,
+        None => {
+            move_long_log_away(world, second).await;
+            set_aside_on(world, second).await;
+        }
     }
     rejoin(second);
     sleep(SECOND).await;
@@ -466,15 +468,8 @@ async fn move_long_log_away(world: &World, machine: &Machine) {
     }
 }
 
-/// Only with revision history or a configured budget may a restored state need the space of the old one.
 async fn await_state(world: &Rc<World>, machine: &Machine, expected: &[Log; 2]) {
-    let check = async || {
-        let disks = world.setup.disks;
-        if disks.contents == Contents::History || disks.setting(machine.number).is_some() {
-            relieve_full_disks(world);
-        }
-        has_state(world, machine, expected).await
-    };
+    let check = async || has_state(world, machine, expected).await;
     eventually(world, ("backup", 20 * SECOND), check).await;
 }
 
