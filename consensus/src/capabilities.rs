@@ -170,6 +170,9 @@ impl Capabilities {
 }
 
 const ADMIN_MAGIC: &[u8] = b"HFmember";
+/// The largest administrative message, which has room for a command. Release 0.1.4 accepts only the size of a query.
+#[doc(hidden)]
+pub const ADMIN_MESSAGE_MAX: usize = 2 << 20;
 
 /// Wraps an administrative request or response of the host. Like a digest report, it is a query with ticket 0.
 #[doc(hidden)]

@@ -28,6 +28,7 @@ pub use hello::{
     encode_hello, encode_introduction,
 };
 
+use crate::capabilities::{ADMIN_MESSAGE_MAX, admin_payload};
 use crate::codec::{self, CodecError};
 use crate::damage::CorruptEntry;
 use crate::entries::Entries;
@@ -456,7 +457,7 @@ fn head_of(message: &Message) -> Result<Head, FrameError> {
         Message::ReadIndex { ticket, within } => Head::ReadIndex { ticket, within },
         Message::ReadIndexReply { ticket, result } => Head::ReadIndexReply { ticket, result },
         Message::Confirm { ticket, within, ref question } => {
-            check_size(question, CONFIRM_QUESTION_MAX)?;
+            check_size(question, question_max(message))?;
             Head::Confirm { ticket, within }
         }
         Message::ConfirmReply { ticket, ref result } => confirm_reply_head(ticket, result)?,
@@ -565,8 +566,9 @@ fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
         Head::ReadIndexReply { ticket, result } => Message::ReadIndexReply { ticket, result },
         Head::Confirm { ticket, within } => {
             let question = rest.split_off(0);
-            check_size(&question, CONFIRM_QUESTION_MAX)?;
-            Message::Confirm { ticket, within, question }
+            let message = Message::Confirm { ticket, within, question: question.clone() };
+            check_size(&question, question_max(&message))?;
+            message
         }
         Head::ConfirmReply { ticket, result: Ok(head) } => {
             let ConfirmationHead { leader, term, index } = head;
@@ -583,6 +585,10 @@ fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
             Message::RepairReply { ask, entries: repair::entries(entries, rest)? }
         }
     })
+}
+
+fn question_max(message: &Message) -> usize {
+    if admin_payload(message).is_some() { ADMIN_MESSAGE_MAX } else { CONFIRM_QUESTION_MAX }
 }
 
 /// Rejects a query or response that exceeds its size limit.

@@ -255,6 +255,16 @@ impl Calls {
         }
     }
 
+    /// Replaces the leader's reply to an entry. During an upgrade, it may be of another type than the caller's.
+    fn prefer_own_reply(&mut self, index: Index, own: &Bytes) {
+        for (_, id) in self.await_apply.range((index, 0)..=(index, u64::MAX)) {
+            let state = self.waiters.get_mut(id).map(|waiter| &mut waiter.state);
+            if let Some(CallState::Committed { result, .. }) = state {
+                result.clone_from(own);
+            }
+        }
+    }
+
     /// Changes a waiter's state and returns its new id. Responses to the old id are then ignored,
     /// so a late or duplicate response cannot complete a newer attempt.
     pub(super) fn set_state(&mut self, id: u64, state: CallState) -> Option<u64> {
@@ -640,6 +650,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let through = self.apply.applied.last.index;
         self.apply.floor = self.apply.floor.max(through);
         for (index, result) in replies {
+            self.calls.prefer_own_reply(index, &result);
             let call = self.calls.appended.range((index, Term(0))..=(index, Term(u64::MAX))).next();
             let Some(((index, term), id)) = call.map(|(at, id)| (*at, *id)) else { continue };
             let at = LogId { term, index };

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A new cluster records [`Default::default`] in its log, and every member starts from that record.
 ///
 /// The state, commands and replies are stored as CBOR with their field and variant names. Any type that survives a round
-/// trip through `serde_json` works. A later version may add a field with `#[serde(default)]`, add or reorder variants,
+/// trip through `serde_json` works, up to 512 levels of nesting. A later version may add a field with `#[serde(default)]`, add or reorder variants,
 /// and rename with `#[serde(alias)]`. [`Application::migrate`] covers other changes. A build that would drop a stored
 /// field does not start.
 ///
@@ -60,7 +60,8 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     /// once for each version in ascending order, and before any command that needs that version. It does not run for the
     /// version that has created the cluster. The rules of [`Application::apply`] hold here too.
     ///
-    /// This version must still write the fields that it reads. To check that, a start may also run it on a copy.
+    /// This version must still write the fields that it reads. Every member first tries it on a copy, at its start and
+    /// before the cluster moves. A panic there keeps the cluster at its version.
     fn migrate(&mut self, context: &Context) {
         let _ = context;
     }

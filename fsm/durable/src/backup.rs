@@ -1,5 +1,6 @@
 //! Backups. Their content is the same as that of a checkpoint file.
 
+use crate::advice::Advised;
 use crate::application::Application;
 use crate::format::{LoadError, MAGIC};
 use crate::state::State;
@@ -23,20 +24,20 @@ pub struct Backup {
 
 impl Backup {
     /// Decodes a backup. An error continues a sentence that starts with the name of the file.
-    pub fn load<A: Application>(bytes: &[u8]) -> Result<Self, String> {
+    pub fn load<A: Application>(bytes: &[u8]) -> Result<Self, Advised<String>> {
         if !bytes.starts_with(&MAGIC) {
-            return Err(
-                "is not a backup of an application; use a file that `Host::backup` wrote".into()
-            );
+            let why = "is not a backup of an application; use a file that `Host::backup` wrote";
+            return Err(why.to_owned().into());
         }
-        let mut state = State::<A>::load(bytes).map_err(|error| match error {
+        let describe = |error: &LoadError| match error {
             LoadError::Corrupt(_) => {
                 format!("{error}; it may be incomplete, so copy it again or use another backup")
             }
             _ => error.to_string(),
-        })?;
+        };
+        let mut state = State::<A>::load(bytes).map_err(|error| error.advised(describe))?;
         if !state.metadata.groups.is_empty() {
-            return Err(HAS_GROUPS.into());
+            return Err(HAS_GROUPS.to_owned().into());
         }
         let last = state.metadata.applied;
         let label = format!("{last}-{:032x}", state.metadata.digest);

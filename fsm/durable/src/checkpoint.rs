@@ -1,5 +1,6 @@
 //! The checkpoint file.
 
+use crate::advice::{Advice, Advised};
 use crate::application::Application;
 use crate::format::LoadError;
 use crate::state::State;
@@ -45,23 +46,31 @@ pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
 /// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
 /// the member may turn out to be fenced.
 /// The second value is the size of the file.
-pub(crate) fn load<A: Application>(disk: &impl Disk) -> Result<(State<A>, u64), StoreFault> {
+pub(crate) fn load<A: Application>(
+    disk: &impl Disk,
+) -> Result<(State<A>, u64), Advised<StoreFault>> {
     let read = |path| atomic_file::read(disk, path, u64::MAX).map_err(|e| fault("read", path, &e));
     if let Some(message) = read(DIVERGED)? {
-        return Err(StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned()));
+        let error = StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned());
+        return Err(Advised { error, advice: Some(Advice::Replace) });
     }
-    let Some(bytes) = read(FILE)? else { return Ok((State::new(A::default()), 0)) };
+    let initial = || Ok((State::new(A::default()), 0));
+    let Some(bytes) = read(FILE)? else { return initial() };
     // A process that was killed may have renamed the file without syncing the directory.
     disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", FILE, &error))?;
-    State::load(&bytes).map(|state| (state, bytes.len() as u64)).map_err(|error| {
-        StoreFault::Untrusted(match error {
-            LoadError::Corrupt(_) => format!(
-                "{FILE} {error}; move this file out of the directory and restart, and the replica \
-                 rebuilds its state from the snapshot and the log"
-            ),
-            _ => format!("{FILE} {error}"),
-        })
-    })
+    let describe = |error: &LoadError| match error {
+        LoadError::Corrupt(_) => format!(
+            "{FILE} {error}; move this file out of the directory and restart, and the replica \
+             rebuilds its state from the snapshot and the log"
+        ),
+        _ => format!("{FILE} {error}"),
+    };
+    match State::load(&bytes) {
+        Ok(state) => Ok((state, bytes.len() as u64)),
+        // The cluster's state is still this build's, so the snapshot and the log give it without any loss.
+        Err(LoadError::RolledBack(_)) => initial(),
+        Err(error) => Err(error.advised(describe).map(StoreFault::Untrusted)),
+    }
 }
 
 /// Replaces the checkpoint. A crash or an error leaves either the old or the new one.

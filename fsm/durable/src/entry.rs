@@ -7,7 +7,7 @@ use crate::application::{Application, RequestId};
 use crate::encoding::unencodable;
 use crate::hash::{named_hash, state_hash};
 use crate::schema::Schema;
-use crate::value::{self, HASHED, NAMED, Value};
+use crate::value::{self, HASHED, JSON, NAMED, Value};
 use crate::version::{VERSIONED, entry_type, supported, version_of};
 use crate::view::Summary;
 use crate::{encoding, registry};
@@ -115,17 +115,24 @@ pub(crate) fn named_command<A: Application>(
     command: &A::Command,
     id: Option<RequestId>,
     summary: &Summary,
+    for_other: bool,
     nonce: u128,
 ) -> Result<(Bytes, usize), CodecError> {
     let (needs, once) = request::<A>(command, id)?;
     let prefix = named(NAMED_COMMAND, nonce, needs, &(once, !summary.has_too_many_requests));
-    let mut encoded = value::encode(command, !summary.is_current())
-        .map_err(|error| unencodable("command", error))?;
+    let mut encoded =
+        value::encode(command, for_other).map_err(|error| unencodable("command", error))?;
     if prefix.len() + encoded.len() > ENTRY_BYTES_MAX {
         // It may fit without its names. Otherwise the replica rejects it.
         encoded = value::encode_hashed(command).unwrap_or(encoded);
     }
     Ok(([&prefix[..], &encoded].concat().into(), prefix.len()))
+}
+
+/// The command in an entry from [`named_command`].
+pub(crate) fn named_value(entry: &[u8]) -> Option<&[u8]> {
+    let body = entry.get(size_of::<u16>() + NONCE_BYTES..)?;
+    Some(postcard::take_from_bytes::<([u8; 2], Once, bool)>(body).ok()?.1)
 }
 
 /// Like [`encode`], with names, and regardless of any cluster.
@@ -134,7 +141,7 @@ pub fn encode_named<A: Application>(
     id: Option<RequestId>,
     nonce: u128,
 ) -> Result<Bytes, CodecError> {
-    Ok(named_command::<A>(command, id, &Summary::default(), nonce)?.0)
+    Ok(named_command::<A>(command, id, &Summary::default(), true, nonce)?.0)
 }
 
 /// An entry that records this build's types, and `A::default()` as the initial state. It has no effect after any other
@@ -192,6 +199,14 @@ pub fn decode_command<A: Application>(entry: &[u8]) -> Option<A::Command> {
     }
 }
 
+/// Checks that this build would apply an entry without a loss.
+///
+/// # Errors
+/// Why it would stop there.
+pub fn check_entry<A: Application>(entry: &[u8]) -> Result<(), String> {
+    Operation::<A>::decode(entry).1.map(drop)
+}
+
 /// Decodes the result of a committed command.
 ///
 /// # Errors
@@ -200,9 +215,8 @@ pub fn decode_command<A: Application>(entry: &[u8]) -> Option<A::Command> {
 pub fn decode_reply<A: Application>(result: &[u8]) -> Result<A::Reply, CodecError> {
     let why = match result.split_first() {
         Some((&STATUS_OK, reply)) => return encoding::decode("reply", reply),
-        // A field that only a later build has changes no state here, so it is ignored.
-        Some((&(NAMED | HASHED), _)) => match value::split(result) {
-            Ok((reply, _)) => return Ok(reply),
+        Some((&(NAMED | HASHED | JSON), _)) => match value::decode(result) {
+            Ok(reply) => return Ok(reply),
             Err(error) => error.to_string(),
         },
         Some((&STATUS_ERROR, text)) => String::from_utf8_lossy(text).into_owned(),
@@ -220,14 +234,15 @@ pub(crate) fn reply<T: Value>(reply: &T) -> Bytes {
     result(value::encode_positional(reply).map(|bytes| [&[STATUS_OK], &bytes[..]].concat()))
 }
 
-pub(crate) fn named_reply<T: Value>(reply: &T) -> Bytes {
-    result(value::encode(reply, false))
+/// `for_other` says that a build with other types may get the reply.
+pub(crate) fn named_reply<T: Value>(reply: &T, for_other: bool) -> Bytes {
+    result(value::encode(reply, for_other))
 }
 
 /// Adds names to the result of a command, so that its type can change while it is remembered.
 pub(crate) fn with_names<A: Application>(result: &Bytes) -> Bytes {
     decode_reply::<A>(result)
-        .map_or_else(|why| error(&why.to_string()), |reply| named_reply(&reply))
+        .map_or_else(|why| error(&why.to_string()), |reply| named_reply(&reply, false))
 }
 
 fn result(encoded: crate::cbor::Result<Vec<u8>>) -> Bytes {

@@ -1,31 +1,50 @@
-//! Finds the stored fields that a type would drop, and those that only hold their default.
+//! Finds the stored fields that a type would drop.
 //!
 //! Serde ignores an unknown field, and inside `untagged`, `tag` or `flatten` no decoder can see that. This module
 //! therefore edits the bytes, and observes how the type responds.
 
 use crate::cbor::inspect::{self, Step};
 use crate::cbor::{self, Error, Result};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use crate::hash::named_hash;
+use crate::value::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+/// Zero, false, null, and an empty string, list and map.
+const EMPTY_ITEMS: [u8; 6] = [0x00, 0xf4, 0xf6, 0x60, 0x80, 0xa0];
 
 /// All occurrences of one field or variant in a value.
 pub(crate) struct Occurrences {
     pub(crate) first: Range<usize>,
     count: usize,
-    are_equal: bool,
+    /// Their bytes are equal.
+    pub(crate) are_identical: bool,
+    /// They differ at most in the order of some elements.
+    pub(crate) are_alike: bool,
+    /// Each is the only entry of its map, as a variant is.
+    pub(crate) are_alone: bool,
 }
 
 pub(crate) fn by_path(bytes: &[u8]) -> Result<BTreeMap<Vec<Step<'_>>, Occurrences>> {
     let mut all = BTreeMap::<Vec<_>, Occurrences>::new();
-    inspect::walk(bytes, &mut |path, range| match all.get_mut(path) {
-        Some(seen) => {
-            seen.count += 1;
-            seen.are_equal = seen.are_equal && bytes[seen.first.clone()] == bytes[range];
-        }
-        None => {
-            _ = all.insert(path.to_vec(), Occurrences { first: range, count: 1, are_equal: true })
+    let hash = |range: &Range<usize>| inspect::hash(inspect::content(&bytes[range.clone()])).ok();
+    inspect::walk(bytes, &mut |path, range, is_alone| {
+        let Some(seen) = all.get_mut(path) else {
+            let first = Occurrences {
+                first: range,
+                count: 1,
+                are_identical: true,
+                are_alike: true,
+                are_alone: is_alone,
+            };
+            all.insert(path.to_vec(), first);
+            return;
+        };
+        seen.count += 1;
+        seen.are_alone &= is_alone;
+        if seen.are_alike && bytes[seen.first.clone()] != bytes[range.clone()] {
+            seen.are_identical = false;
+            seen.are_alike = seen.first.len() == range.len() && hash(&seen.first) == hash(&range);
         }
     })?;
     Ok(all)
@@ -40,90 +59,67 @@ pub(crate) fn show(path: &[Step<'_>]) -> String {
     Vec::from_iter(path.iter().map(step)).join(".")
 }
 
-fn is_field(path: &[Step<'_>]) -> bool {
+pub(crate) fn is_field(path: &[Step<'_>]) -> bool {
     matches!(path.last(), Some(Step::Field(_)))
 }
 
-/// The first occurrences of the fields that hold their default everywhere. A build that lacks them loses nothing.
-pub(crate) type Defaults = Vec<Range<usize>>;
-
-pub(crate) fn is_default(defaults: &Defaults, field: &Occurrences) -> bool {
-    defaults.iter().any(|range| range.contains(&field.first.start))
+/// Every occurrence of a path.
+pub(crate) fn ranges(bytes: &[u8], path: &[Step<'_>]) -> Result<Vec<Range<usize>>> {
+    let mut found = Vec::new();
+    inspect::walk(bytes, &mut |at, range, _| found.extend((at == path).then_some(range)))?;
+    Ok(found)
 }
 
-/// A field holds its default if the value is the same without it.
-pub(crate) fn defaults<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Defaults> {
-    let (expected, mut defaults) = (inspect::hash(bytes)?, Defaults::new());
-    for (path, field) in by_path(bytes)? {
-        if !field.are_equal || !is_field(&path) || is_default(&defaults, &field) {
-            continue;
-        }
-        if rewritten_hash::<T>(without(bytes, &path)?) == Some(expected) {
-            defaults.push(field.first);
-        }
-    }
-    Ok(defaults)
-}
-
-fn without(bytes: &[u8], path: &[Step<'_>]) -> Result<Vec<u8>> {
-    let (mut rest, mut copied) = (Vec::new(), 0);
-    inspect::walk(bytes, &mut |at, range| {
-        if at == path && copied <= range.start {
-            rest.extend_from_slice(&bytes[copied..range.start]);
-            copied = range.end;
-        }
-    })?;
-    rest.extend_from_slice(&bytes[copied..]);
-    Ok(rest)
-}
-
-/// Serde rejects a field that occurs twice only if the type has that field.
-fn is_unknown<T: DeserializeOwned>(bytes: &[u8], field: &Range<usize>) -> bool {
-    cbor::decode::<T>(&[&bytes[..field.end], &bytes[field.start..]].concat()).is_ok()
-}
-
-/// Removes the [`Defaults`] that a type lacks. It might reject them, or collect them in a flattened map.
-pub(crate) fn without_unknown<T: DeserializeOwned>(
+/// Copies a value without the `removed` fields, which may be nested. The field `repeated` occurs twice.
+pub(crate) fn edit(
     bytes: &[u8],
-    defaults: &Defaults,
-) -> Result<Vec<u8>> {
-    let mut fields =
-        Vec::from_iter(by_path(bytes)?.into_iter().filter(|it| defaults.contains(&it.1.first)));
-    fields.sort_by_key(|it| it.1.first.start);
-    let mut rest = bytes.to_vec();
-    while let Err(error) = cbor::decode::<T>(&rest) {
-        let text = error.to_string();
-        let is_denied = |path: &[_]| {
-            text.contains(&format!("unknown field `{}`", show(&path[path.len() - 1..])))
-        };
-        let denied = fields.iter().position(|it| is_denied(&it.0)).ok_or(error)?;
-        rest = without(&rest, &fields.remove(denied).0)?;
-    }
-    for (path, _) in fields {
-        if by_path(&rest)?.get(&path).is_some_and(|field| is_unknown::<T>(&rest, &field.first)) {
-            rest = without(&rest, &path)?;
+    mut removed: Vec<Range<usize>>,
+    repeated: Option<&Range<usize>>,
+) -> Vec<u8> {
+    removed.sort_unstable_by_key(|range| range.start);
+    let copy = |whole: Range<usize>| {
+        let mut kept = Vec::new();
+        let mut next = whole.start;
+        for range in removed.iter().filter(|range| whole.contains(&range.start)) {
+            kept.extend_from_slice(&bytes[next..range.start.max(next)]);
+            next = next.max(range.end);
         }
+        kept.extend_from_slice(&bytes[next.min(whole.end)..whole.end]);
+        kept
+    };
+    let is_kept = |field: &&Range<usize>| !removed.iter().any(|range| range.contains(&field.start));
+    match repeated.filter(is_kept) {
+        Some(field) => [copy(0..field.end), copy(field.start..bytes.len())].concat(),
+        None => copy(0..bytes.len()),
     }
-    Ok(rest)
 }
 
-/// The hash of an edited value after it has passed through its type, which may reject it or panic.
-pub(crate) fn rewritten_hash<T: Serialize + DeserializeOwned>(edited: Vec<u8>) -> Option<u64> {
-    let rewrite = move || {
-        let (value, _) = cbor::decode::<T>(&edited)?;
-        drop(edited);
-        inspect::hash(&cbor::encode(&value)?.bytes)
-    };
+/// Decodes an edited value, which its type may reject or panic at.
+pub(crate) fn try_decode<T: Value>(edited: &[u8]) -> Option<T> {
+    Some(std::panic::catch_unwind(|| cbor::decode(edited)).ok()?.ok()?.0)
+}
+
+/// Equal for equal values. The first hash notices the order of lists, and the second tells empty values apart.
+pub(crate) fn identity<T: Value>(value: &T) -> Option<(u64, u64)> {
+    Some((named_hash(value), inspect::hash(&cbor::encode(value).ok()?.bytes).ok()?))
+}
+
+/// The hash of an edited value after it has passed through its type.
+pub(crate) fn rewritten_hash<T: Value>(edited: Vec<u8>) -> Option<u64> {
+    let value = try_decode::<T>(&edited)?;
+    drop(edited);
+    let rewrite = std::panic::AssertUnwindSafe(|| inspect::hash(&cbor::encode(&value)?.bytes));
     std::panic::catch_unwind(rewrite).ok()?.ok()
 }
 
 /// Checks that `value`, which was decoded from `stored`, has lost nothing. Returns the fields and variants that it has
 /// read but no longer writes under their names, as with an alias.
-pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
+pub(crate) fn check_complete<'a, T: Value>(
     value: &T,
-    stored: &[u8],
-) -> Result<Vec<String>> {
-    let (written, mut unwritten) = (cbor::encode(value)?.bytes, Vec::new());
+    stored: &'a [u8],
+) -> Result<Vec<Vec<Step<'a>>>> {
+    let written = cbor::encode(value)?.bytes;
+    let mut unwritten = Vec::new();
     if written == stored {
         return Ok(unwritten);
     }
@@ -135,7 +131,8 @@ pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
             None => vec![part.first],
         };
         let is_ignored = |range: &Range<usize>| match is_field(&path) {
-            true => is_unknown::<T>(stored, range),
+            // Serde rejects a field that occurs twice only if the type has that field.
+            true => try_decode::<T>(&edit(stored, Vec::new(), Some(range))).is_some(),
             // With `#[serde(other)]`, any other name gives the same value.
             false => {
                 rewritten_hash::<T>([&stored[..range.end - 1], &[0], &stored[range.end..]].concat())
@@ -143,20 +140,37 @@ pub(crate) fn check_complete<T: Serialize + DeserializeOwned>(
             }
         };
         if samples.iter().any(is_ignored) {
-            let (what, name) = (if is_field(&path) { "field" } else { "variant" }, show(&path));
+            let what = if is_field(&path) { "field" } else { "variant" };
             return Err(Error::new(format_args!(
-                "this build would drop the {what} `{name}`; keep it, or name it in `#[serde(alias)]`"
+                "this build would drop the {what} `{}`; keep it, or name it in `#[serde(alias)]`",
+                show(&path)
             )));
         }
-        unwritten.push(show(&path));
+        unwritten.push(path);
     }
     Ok(unwritten)
+}
+
+/// True if `value` writes nothing of what `stored` has in this field, as with `skip_serializing`, and that is not empty.
+pub(crate) fn is_discarded<T: Value>(value: &T, stored: &[u8], path: &[Step<'_>]) -> Result<bool> {
+    let mut filled = ranges(stored, path)?;
+    filled.retain(|range| !inspect::is_empty(inspect::content(&stored[range.clone()])));
+    let Some(first) = filled.first().filter(|_| is_field(path)) else { return Ok(false) };
+    let expected = identity(value);
+    let is_same = |edited: &[u8]| try_decode::<T>(edited).map(|copy| identity(&copy) == expected);
+    // A renamed field may hold its default. Another value in it then has an effect.
+    let name_end = first.end - inspect::content(&stored[first.clone()]).len();
+    let has_effect = |item: u8| {
+        is_same(&[&stored[..name_end], &[item], &stored[first.end..]].concat()) == Some(false)
+    };
+    let is_renamed = EMPTY_ITEMS.into_iter().any(has_effect);
+    Ok(!is_renamed && is_same(&edit(stored, filled, None)) == Some(true))
 }
 
 /// One occurrence of a path for each pair of names around it. Untagged variants share their paths.
 fn by_neighbors(bytes: &[u8], path: &[Step<'_>]) -> Result<Vec<Range<usize>>> {
     let (mut samples, mut previous, mut open) = (BTreeMap::new(), None, None);
-    inspect::walk(bytes, &mut |at, range| {
+    inspect::walk(bytes, &mut |at, range, _| {
         let name = at.last().copied();
         samples.extend(open.take().map(|(before, range)| ((before, name), range)));
         (open, previous) = ((at == path).then_some((previous, range)), name);

@@ -4,14 +4,15 @@
 //! the application's state and a CRC-32C of everything before it (`u32`). Both integers are little-endian. An older
 //! version is written for as long as a member of an older release may need to install a snapshot.
 
-use crate::application::{Application, Context};
+use crate::advice::Advised;
+use crate::application::Application;
 use crate::cbor::{self, Encoder, Excerpts, inspect};
 use crate::encoding::{self, invalid};
 use crate::hash::named_hash;
 use crate::schema::Schema;
 use crate::state::{Extension, Metadata, State, Types};
 use crate::version::{VERSIONED, supported, version_of};
-use crate::{fields, value};
+use crate::{fields, trial, value};
 use holdfast_consensus::LogId;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::marker::PhantomData;
@@ -29,7 +30,7 @@ const LARGE_BYTES: u64 = 2 << 20;
 const PART_BYTES: u64 = 512 << 10;
 
 /// The remedy for data that is intact, but that this build cannot read.
-pub const RUN_COMPATIBLE: &str = "run the build that wrote it, or a compatible later one";
+pub(crate) const RUN_COMPATIBLE: &str = "run the build that wrote it, or a compatible later one";
 
 /// Why a serialized state cannot be loaded.
 #[derive(Debug, Error)]
@@ -44,6 +45,19 @@ pub(crate) enum LoadError {
     Application(u16),
     #[error("is intact, but does not match this build's state type ({0}); {RUN_COMPATIBLE}")]
     Type(String),
+    /// Another build wrote it, while the cluster still had this build's types.
+    #[error("is from an unfinished upgrade, and this build cannot read it ({0}); {RUN_COMPATIBLE}")]
+    RolledBack(String),
+}
+
+impl LoadError {
+    /// Describes the error, with the remedy that it names.
+    pub(crate) fn advised<E>(self, describe: impl FnOnce(&Self) -> E) -> Advised<E> {
+        match self {
+            Self::Corrupt(_) | Self::Version(_) => describe(&self).into(),
+            _ => Advised::incompatible(describe(&self)),
+        }
+    }
 }
 
 /// How a state that was written must still be verified.
@@ -109,7 +123,10 @@ impl<A: Application> Unverified<A> {
         (copy.types == types && inspect::hash(&copy.bytes).ok()? == inspect::hash(item).ok()?)
             .then_some(())?;
         drop(copy);
-        if for_older { value::encode_defaults::<A>(item).ok() } else { Some(Vec::new()) }
+        match for_older {
+            true => value::encode_defaults::<A>(item, !A::VERIFY_IN_FULL).ok(),
+            false => Some(Vec::new()),
+        }
     }
 }
 
@@ -117,8 +134,10 @@ impl<A: Application> State<A> {
     /// Serializes the state. Whether it can be loaded depends on its values, so that is verified every time.
     pub(crate) fn write(&self, output: &mut dyn Write) -> io::Result<Unverified<A>> {
         let recorded = self.types.recorded.as_ref();
-        let for_older = recorded.is_some_and(|it| it.fingerprint != self.own.fingerprint);
-        let is_small = || Encoder::stream(&mut &mut vec![0; SMALL_BYTES][..], &self.app).is_ok();
+        let for_older = self.is_upgrading();
+        let is_small = || {
+            Encoder::stream(&mut &mut vec![0; SMALL_BYTES][..], &self.app, self.depth_max).is_ok()
+        };
         let (has_names, verified) = match self.is_suspect.load(Relaxed) || is_small() {
             true if recorded.is_none()
                 && let Ok(bytes) = value::encode_positional(&self.app) =>
@@ -126,7 +145,7 @@ impl<A: Application> State<A> {
                 (false, Some(bytes))
             }
             // An older release stops at this format. That is better than a value which it would misread.
-            true => (true, Some(value::encode(&self.app, for_older).map_err(invalid)?)),
+            true => (true, Some(self.encode_app().map_err(invalid)?)),
             false => (recorded.is_some(), None),
         };
         let version =
@@ -141,7 +160,8 @@ impl<A: Application> State<A> {
             None if has_names => {
                 offset += encoding::write(&mut content, &value::NAMED)?;
                 Check::Named {
-                    types: Encoder::stream(&mut content, &self.app)?.map_err(invalid)?,
+                    types: Encoder::stream(&mut content, &self.app, self.depth_max)?
+                        .map_err(invalid)?,
                     for_older,
                 }
             }
@@ -160,6 +180,14 @@ impl<A: Application> State<A> {
             is_suspect,
             application: PhantomData,
         })
+    }
+
+    fn encode_app(&self) -> cbor::Result<Vec<u8>> {
+        let mut bytes = value::encode_within(&self.app, false, self.depth_max)?;
+        if let ([value::NAMED, item @ ..], true) = (&bytes[..], self.is_upgrading()) {
+            bytes.extend(value::encode_defaults::<A>(item, !A::VERIFY_IN_FULL)?);
+        }
+        Ok(bytes)
     }
 
     /// Serializes and verifies the state in memory.
@@ -197,8 +225,8 @@ impl<A: Application> State<A> {
         if version >= 3 {
             (types, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
         }
-        let is_ours =
-            types.recorded.iter().try_for_each(|it| Schema::of::<A>().check_application(it));
+        let own = Schema::of::<A>();
+        let is_ours = types.recorded.iter().try_for_each(|it| own.check_application(it));
         is_ours.map_err(LoadError::Type)?;
         if metadata.newest_type > supported::<A>() {
             return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
@@ -209,33 +237,52 @@ impl<A: Application> State<A> {
             let why = "it has no field names, because it is from an additional group or from before Holdfast 0.1.4";
             encoding::decode("state", rest).map_err(|error| format!("{error}; {why}"))
         };
-        Ok(Self { metadata, extension, types, ..Self::new(app.map_err(LoadError::Type)?) })
+        let app = app.map_err(|why| {
+            let is_for_other = value::item(rest).is_ok_and(|(_, defaults)| defaults.is_some());
+            match is_for_other && types.recorded == Some(own) {
+                true => LoadError::RolledBack(why),
+                false => LoadError::Type(why),
+            }
+        })?;
+        let depth_max = depth_max(&app);
+        Ok(Self { metadata, extension, types, depth_max, ..Self::new(app) })
     }
 }
 
-/// Invariant: a checkpoint before a pending migration keeps everything that this migration reads.
-fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
-    let (app, named) = value::split::<A>(bytes)?;
-    let Some(item) = named.as_deref() else { return Ok(app) };
-    let unwritten = fields::check_complete(&app, item)?;
-    let pending = version_of(metadata.newest_type).unwrap_or(0) + 1..=A::VERSION;
-    let migrated = |item: &[u8]| {
-        let (mut copy, context) = (
-            cbor::decode::<A>(item)?.0,
-            Context::new(metadata.applied.index.0, std::time::Duration::from_micros(metadata.time)),
-        );
-        pending.clone().for_each(|version| copy.migrate(&context.with_version(version)));
-        // A field that is no longer written does not count here.
-        inspect::hash(&cbor::encode(&copy)?.bytes)
-    };
-    if unwritten.is_empty()
-        || pending.is_empty()
-        || migrated(item)? == migrated(&cbor::encode(&app)?.bytes)?
-    {
-        return Ok(app);
+/// The limit of nesting for a state that was loaded.
+fn depth_max<A: Application>(app: &A) -> usize {
+    match Encoder::stream(&mut io::sink(), app, cbor::DEPTH_MAX) {
+        Ok(Ok(_)) => cbor::DEPTH_MAX,
+        _ => usize::MAX,
     }
-    Err(cbor::Error::new(format_args!(
-        "a pending migration needs a field that this build no longer writes, among {unwritten:?}; first move the \
-         cluster to a version that both writes and migrates it"
-    )))
+}
+
+/// Invariant: a checkpoint before a pending migration keeps everything that this migration reads. With
+/// `skip_serializing`, a build may discard a field only from the version before it. Older data may need a migration
+/// that the build no longer has.
+fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
+    let (app, changed) = value::read::<A>(bytes)?;
+    let pending = trial::pending::<A>(metadata);
+    let Some(item) = changed.as_deref().filter(|_| !pending.is_empty()) else { return Ok(app) };
+    let unwritten = fields::check_complete(&app, item)?;
+    let migrate = |copy: A| trial::migrate(copy, metadata, usize::MAX);
+    let written = value::encode_within(&app, false, usize::MAX)?;
+    if migrate(cbor::decode(item)?.0) != migrate(value::decode(&written)?) {
+        let names = Vec::from_iter(unwritten.iter().map(|path| fields::show(path)));
+        return Err(cbor::Error::new(format_args!(
+            "a pending migration needs a field that this build no longer writes, among {names:?}; first move the \
+             cluster to a version that both writes and migrates it"
+        )));
+    }
+    for path in unwritten.iter().filter(|_| pending.len() > 1) {
+        if fields::is_discarded(&app, item, path)? {
+            return Err(cbor::Error::new(format_args!(
+                "this build would discard the field `{}` of version {}; first move the cluster to the version that \
+                 migrates and empties it",
+                fields::show(path),
+                pending.start() - 1
+            )));
+        }
+    }
+    Ok(app)
 }

@@ -1,16 +1,21 @@
 //! Decides which entries a member may propose, given the builds that the members have announced.
 //!
-//! Invariant: no member gets an entry that it is known to be unable to apply, however late it returns.
+//! Invariant: no member gets an entry that it is known to be unable to apply, however late it returns. While the builds
+//! differ, a majority has also confirmed that it reads each command.
 
 use crate::application::{Application, RequestId};
+use crate::cbor::inspect::Step;
 use crate::schema::Schema;
 use crate::version::{Requirement, Unsupported, VERSIONED, announced, required, supported};
 use crate::view::{Summary, View};
-use crate::{cbor, entry, fields, value};
+use crate::{entry, fields, value};
 use bytes::Bytes;
 use holdfast_consensus::codec::CodecError;
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use std::ops::Range;
+
+const ONE_STEP_AT_A_TIME: &str = "runs Holdfast 0.1.4 with other types; first upgrade Holdfast on every member with the \
+    types and `VERSION` unchanged, and then change those";
 
 /// The [`build`] of a member, and the number that it has [`announced`].
 pub type Announcement = (String, u16);
@@ -26,6 +31,23 @@ pub fn build<A: Application>() -> String {
 fn label((build, _): &Announcement) -> Option<(u32, u64)> {
     let (name, fingerprint) = build.split_once('+')?.1.split_once('.')?;
     u32::from_str_radix(name, 16).ok().zip(u64::from_str_radix(fingerprint, 16).ok())
+}
+
+/// True if the member's release of Holdfast answers questions about commands and trials.
+#[must_use]
+pub fn can_be_asked(runs: &Announcement) -> bool {
+    label(runs).is_some() && !runs.0.starts_with("0.1.4+")
+}
+
+/// What is known about another build and a command.
+#[derive(Clone, Debug)]
+pub enum Reading {
+    /// A member of that build has decoded it, or has failed to for this reason.
+    Answered(Result<(), String>),
+    /// Its connected members [cannot be asked](can_be_asked).
+    Unanswerable,
+    /// None of its members is connected, and the others are a majority.
+    Absent,
 }
 
 /// Why an entry is not proposed.
@@ -143,60 +165,139 @@ impl<A: Application> Gate<A> {
     ) -> Result<Bytes, Rejection> {
         let (summary, requirement) =
             (&self.summary, Requirement::command::<A>(command, id.is_some()));
-        let named =
-            || entry::named_command::<A>(command, id, summary, nonce).map_err(Rejection::Invalid);
+        let for_other = !summary.is_current() || !self.other_builds().is_empty();
+        let named = || {
+            entry::named_command::<A>(command, id, summary, for_other, nonce)
+                .map_err(Rejection::Invalid)
+        };
         if summary.recorded.is_none() {
             let entry = entry::positional_command::<A>(command, id, nonce).or_else(|error| {
                 named()?;
                 let problem = format!(
                     "keeps the cluster in the encoding of Holdfast 0.1.3; upgrade it ({error})"
                 );
-                self.require(|runs| self.has_same_types(runs), &problem)
-                    .and(Err(Rejection::Pending))
+                self.require(|runs| self.has_same_types(runs), &problem).and(Err(self.pending()))
             })?;
             return self.check(requirement).map(|()| entry);
         }
         let (entry, start) = named()?;
-        if entry[start] == value::HASHED {
+        if entry[start] != value::NAMED {
             let problem = "has other types, and this command has no names; complete the upgrade";
             self.require(|runs| self.has_same_types(runs), problem)?;
         }
-        let Some(recorded) = summary.recorded.as_ref().filter(|_| !summary.is_current()) else {
-            return self.check(requirement).map(|()| entry);
-        };
+        if entry[start] == value::JSON {
+            self.require(
+                can_be_asked,
+                "runs Holdfast 0.1.4, which cannot read this command; upgrade it",
+            )?;
+        }
         // The variants may have been reordered, so their names decide.
         self.check(requirement.without_position())?;
-        let problem = match self.unknown_part(recorded, &entry[start..]) {
-            Some(part) => format!(
-                "runs a build that lacks this command's {part}, or has another type for it; upgrade it"
-            ),
-            None if required::<A>(command) > summary.newest_type => {
-                "has not completed the upgrade".to_owned()
-            }
-            None => return Ok(entry),
-        };
-        self.require(|runs| self.has_same_types(runs), &problem).and(Err(Rejection::Pending))
+        if !summary.is_current() && required::<A>(command) > summary.newest_type {
+            self.require(|runs| self.has_same_types(runs), "has not completed the upgrade")?;
+            return Err(self.pending());
+        }
+        Ok(entry)
     }
 
-    /// A part of a command that the `recorded` build lacks, and that is more than a default.
-    fn unknown_part(&self, recorded: &Schema, encoded: &[u8]) -> Option<String> {
-        let (item, defaults) = value::item(encoded.strip_prefix(&[value::NAMED])?).ok()?;
-        let (own, parts) = (&self.summary.own, fields::by_path(item).ok()?);
-        let is_wider =
-            |path: &[_], item| own.holds_scalar(path, item) && !recorded.holds_scalar(path, item);
-        let mut unknown = is_wider(&[], item).then(|| "range of values".to_owned());
-        let mut check = |path: &[_], range: Range<usize>| {
-            let content =
-                cbor::decode::<String>(&item[range]).map_or(&[][..], |(_, content)| content);
-            let is_unknown = match recorded.has_command(path) {
-                true => is_wider(path, content),
-                false => own.has_command(path) && !fields::is_default(&defaults, &parts[path]),
+    /// The rejection of a command that needs the upgrade, once every member runs this build.
+    fn pending(&self) -> Rejection {
+        self.summary.withheld.clone().map_or(Rejection::Pending, Rejection::Member)
+    }
+
+    /// The positions of the members that run other types, by build. One of each build must [read](Self::check_reading)
+    /// a command before it is proposed.
+    #[must_use]
+    pub fn other_builds(&self) -> Vec<Vec<usize>> {
+        let mut builds = BTreeMap::<_, Vec<usize>>::new();
+        for (position, (_, runs)) in self.members.iter().enumerate() {
+            let differs = match runs {
+                Some(runs) => !self.has_same_types(runs),
+                None => self.summary.is_upgrading(),
             };
-            if is_unknown {
-                unknown = Some(format!("`{}`", fields::show(path)));
+            if differs && self.summary.recorded.is_some() {
+                builds.entry(runs.as_ref().and_then(label)).or_default().push(position);
             }
+        }
+        builds.into_values().collect()
+    }
+
+    /// Decides on a command's entry, given what is known about the build of the member at this position.
+    pub fn check_reading(
+        &self,
+        position: usize,
+        entry: &[u8],
+        reading: Reading,
+    ) -> Result<(), Rejection> {
+        let (other, _) = &self.members[position];
+        let reject = |member: &String, problem| {
+            Err(Rejection::Member(Unsupported { member: member.clone(), problem }))
         };
-        cbor::inspect::walk(item, &mut check).ok().and(unknown)
+        let why = match reading {
+            Reading::Answered(Ok(())) => return Ok(()),
+            Reading::Answered(Err(why)) => why,
+            Reading::Absent => match self.new_name(entry) {
+                Some(name) => format!("`{name}` is new"),
+                None => return Ok(()),
+            },
+            Reading::Unanswerable => return reject(other, ONE_STEP_AT_A_TIME.to_owned()),
+        };
+        let is_same = |(_, runs): &&(String, Option<Announcement>)| {
+            runs.as_ref().is_some_and(|runs| self.has_same_types(runs))
+        };
+        match self.members.iter().find(is_same).filter(|_| self.summary.is_current()) {
+            Some((older, _)) => reject(
+                older,
+                format!(
+                    "runs an earlier build than {other}, which cannot read this command ({why}); complete the upgrade, or roll it back"
+                ),
+            ),
+            None => reject(
+                other,
+                format!("runs a build that lacks this command or a part of it ({why}); upgrade it"),
+            ),
+        }
+    }
+
+    /// A name in a command that the cluster's recorded types lack, unless it only holds a default. This protects a member
+    /// that is down from the most common mistake, a new variant without `needs`.
+    fn new_name(&self, entry: &[u8]) -> Option<String> {
+        let Summary { own, recorded, .. } = &self.summary;
+        let (item, defaults) = value::item(entry::named_value(entry)?).ok()?;
+        let defaults = defaults.unwrap_or_default();
+        let is_new = |name: &str| {
+            own.has_name(name) && recorded.as_ref().is_some_and(|recorded| !recorded.has_name(name))
+        };
+        let (path, _) = fields::by_path(item).ok()?.into_iter().find(|(path, part)| {
+            matches!(path.last(), Some(Step::Field(name) | Step::Variant(name)) if is_new(name))
+                && !defaults.iter().any(|range| range.contains(&part.first.start))
+        })?;
+        Some(fields::show(&path))
+    }
+
+    /// The entry at which the members with this build's types [try](crate::trial) the upgrade.
+    #[must_use]
+    pub fn trial(&self, nonce: u128) -> Bytes {
+        entry::named_capture(self.summary.own.fingerprint, nonce)
+    }
+
+    /// Checks at a start that this build does not change both its types and the release of Holdfast. A member of that
+    /// release cannot say which commands it reads.
+    ///
+    /// # Errors
+    /// A member that was last seen with that release.
+    pub fn check_start(&self) -> Result<(), Rejection> {
+        let is_unanswerable =
+            |runs: &Announcement| !can_be_asked(runs) && !self.has_same_types(runs);
+        match self.members.iter().find(|(_, runs)| runs.as_ref().is_some_and(is_unanswerable)) {
+            Some((member, _)) if self.summary.is_upgrading() => {
+                Err(Rejection::Member(Unsupported {
+                    member: member.clone(),
+                    problem: ONE_STEP_AT_A_TIME.to_owned(),
+                }))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The entry at which every member starts to hash its state. [`View::comparison`] follows it.

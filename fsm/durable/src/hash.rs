@@ -4,20 +4,29 @@
 //! therefore summed, unless it is a `Vec`, a `VecDeque` or a slice. Members compare these hashes, so the
 //! functions must never change.
 
+use crate::cbor::DEPTH_MAX;
 use postcard::{Error, Result};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::collections::VecDeque;
 
+/// Every `Some` is a level here. A value beyond this depth cannot be stored, and must not overflow the stack first.
+const LEVELS_MAX: usize = 8 * DEPTH_MAX;
+
 /// Hashes a value by position. One that fails to serialize hashes to zero; the next checkpoint reports that failure.
 #[must_use]
 pub fn state_hash<T: Serialize>(value: &T) -> u64 {
-    value.serialize(Hasher::<false>).unwrap_or(0)
+    value.serialize(Hasher::<false>::default()).unwrap_or(0)
 }
 
 /// Hashes a value by the names of its fields and variants. A field that is empty, zero or `None` does not count.
 pub(crate) fn named_hash<T: Serialize>(value: &T) -> u64 {
-    value.serialize(Hasher::<true>).unwrap_or(0)
+    named_hash_without(value, &[])
+}
+
+/// The [`named_hash`] that a build without these fields computes.
+pub(crate) fn named_hash_without<T: Serialize>(value: &T, omitted: &[&str]) -> u64 {
+    value.serialize(Hasher::<true> { omitted, depth: 0 }).unwrap_or(0)
 }
 
 /// Appends a word to a hash, with the finalizer of SplitMix64.
@@ -36,40 +45,54 @@ fn is_ordered<T>() -> bool {
         .any(|(prefix, _)| type_name::<T>().starts_with(prefix))
 }
 
-struct Hasher<const NAMED: bool>;
+#[derive(Copy, Clone, Default)]
+struct Hasher<'a, const NAMED: bool> {
+    omitted: &'a [&'a str],
+    depth: usize,
+}
 
 /// The hash of a value with several parts.
-struct Parts<const NAMED: bool> {
+struct Parts<'a, const NAMED: bool> {
+    hasher: Hasher<'a, NAMED>,
     hash: u64,
     is_ordered: bool,
     /// True if the next part is a field. `flatten` presents those as entries of a map.
     is_field: bool,
+    is_omitted: bool,
     /// The hash of the key whose value comes next.
     key: u64,
 }
 
-impl<const NAMED: bool> Parts<NAMED> {
-    const fn new(is_ordered: bool) -> Self {
-        Self { hash: if NAMED { 0 } else { mix(0, 0) }, is_ordered, is_field: false, key: 0 }
+impl<'a, const NAMED: bool> Hasher<'a, NAMED> {
+    const fn parts(self, is_ordered: bool) -> Parts<'a, NAMED> {
+        let hasher = Self { depth: self.depth + 1, ..self };
+        let hash = if NAMED { 0 } else { mix(0, 0) };
+        Parts { hasher, hash, is_ordered, is_field: false, is_omitted: false, key: 0 }
     }
 
-    fn variant(position: u32, name: &str) -> Self {
+    fn variant(self, position: u32, name: &str) -> Parts<'a, NAMED> {
         let variant = if NAMED { crc32c::crc32c(name.as_bytes()) } else { position };
-        Self { hash: mix(0, variant.into()), ..Self::new(true) }
+        Parts { hash: mix(0, variant.into()), ..self.parts(true) }
     }
+}
 
+impl<const NAMED: bool> Parts<'_, NAMED> {
     /// Makes the next part a field with this name.
     fn name(&mut self, name: &str) {
         if NAMED {
             (self.is_ordered, self.is_field) = (false, true);
             self.key = mix(0, crc32c::crc32c(name.as_bytes()).into());
+            self.is_omitted = self.hasher.omitted.contains(&name);
         }
     }
 
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<()> {
-        let part = part.serialize(Hasher::<NAMED>)?;
+        if self.hasher.depth > LEVELS_MAX {
+            return Err(Error::SerializeBufferFull);
+        }
+        let part = part.serialize(self.hasher)?;
         self.hash = match self.is_ordered {
-            _ if NAMED && self.is_field && part == 0 => self.hash,
+            _ if NAMED && self.is_field && (part == 0 || self.is_omitted) => self.hash,
             true => mix(self.hash, part),
             false => self.hash.wrapping_add(mix(self.key, part)),
         };
@@ -78,56 +101,56 @@ impl<const NAMED: bool> Parts<NAMED> {
 }
 
 macro_rules! methods {
-    ($output:ty; $($method:ident($($name:tt: $type:ty),*) => $value:expr;)*) => {$(
-        fn $method(self, $($name: $type),*) -> Result<$output> {
+    ($self:ident, $output:ty; $($method:ident($($name:tt: $type:ty),*) => $value:expr;)*) => {$(
+        fn $method($self, $($name: $type),*) -> Result<$output> {
             Ok($value)
         }
     )*};
 }
 
-impl<const NAMED: bool> Serializer for Hasher<NAMED> {
+impl<'a, const NAMED: bool> Serializer for Hasher<'a, NAMED> {
     type Ok = u64;
     type Error = Error;
-    type SerializeSeq = Parts<NAMED>;
-    type SerializeTuple = Parts<NAMED>;
-    type SerializeTupleStruct = Parts<NAMED>;
-    type SerializeTupleVariant = Parts<NAMED>;
-    type SerializeMap = Parts<NAMED>;
-    type SerializeStruct = Parts<NAMED>;
-    type SerializeStructVariant = Parts<NAMED>;
+    type SerializeSeq = Parts<'a, NAMED>;
+    type SerializeTuple = Parts<'a, NAMED>;
+    type SerializeTupleStruct = Parts<'a, NAMED>;
+    type SerializeTupleVariant = Parts<'a, NAMED>;
+    type SerializeMap = Parts<'a, NAMED>;
+    type SerializeStruct = Parts<'a, NAMED>;
+    type SerializeStructVariant = Parts<'a, NAMED>;
 
-    methods! { u64;
+    methods! { self, u64;
         serialize_bool(v: bool) => v.into();
         serialize_char(v: char) => v.into();
         serialize_u8(v: u8) => v.into();
         serialize_u16(v: u16) => v.into();
         serialize_u32(v: u32) => v.into();
         serialize_u64(v: u64) => v;
-        serialize_u128(v: u128) => Self.serialize_bytes(&v.to_le_bytes())?;
+        serialize_u128(v: u128) => self.serialize_bytes(&v.to_le_bytes())?;
         serialize_i8(v: i8) => i64::from(v).cast_unsigned();
         serialize_i16(v: i16) => i64::from(v).cast_unsigned();
         serialize_i32(v: i32) => i64::from(v).cast_unsigned();
         serialize_i64(v: i64) => v.cast_unsigned();
-        serialize_i128(v: i128) => Self.serialize_bytes(&v.to_le_bytes())?;
-        serialize_f32(v: f32) => Self.serialize_f64(v.into())?;
+        serialize_i128(v: i128) => self.serialize_bytes(&v.to_le_bytes())?;
+        serialize_f32(v: f32) => self.serialize_f64(v.into())?;
         // The bits of a NaN depend on the processor.
         serialize_f64(v: f64) => if v.is_nan() { u64::MAX } else { v.to_bits() };
-        serialize_str(v: &str) => Self.serialize_bytes(v.as_bytes())?;
+        serialize_str(v: &str) => self.serialize_bytes(v.as_bytes())?;
         serialize_bytes(v: &[u8]) => (v.len() as u64) << 32 | u64::from(crc32c::crc32c(v));
         serialize_none() => 0;
         serialize_unit() => 0;
         serialize_unit_struct(_: &str) => 0;
-        serialize_unit_variant(_: &str, variant: u32, name: &str) => Parts::<NAMED>::variant(variant, name).hash;
+        serialize_unit_variant(_: &str, variant: u32, name: &str) => self.variant(variant, name).hash;
     }
 
-    methods! { Parts<NAMED>;
-        serialize_seq(_: Option<usize>) => Parts::new(false);
-        serialize_map(_: Option<usize>) => Parts::new(false);
-        serialize_tuple(_: usize) => Parts::new(true);
-        serialize_tuple_struct(_: &str, _: usize) => Parts::new(true);
-        serialize_struct(_: &str, _: usize) => Parts::new(true);
-        serialize_tuple_variant(_: &str, variant: u32, name: &str, _: usize) => Parts::variant(variant, name);
-        serialize_struct_variant(_: &str, variant: u32, name: &str, _: usize) => Parts::variant(variant, name);
+    methods! { self, Parts<'a, NAMED>;
+        serialize_seq(_: Option<usize>) => self.parts(false);
+        serialize_map(_: Option<usize>) => self.parts(false);
+        serialize_tuple(_: usize) => self.parts(true);
+        serialize_tuple_struct(_: &str, _: usize) => self.parts(true);
+        serialize_struct(_: &str, _: usize) => self.parts(true);
+        serialize_tuple_variant(_: &str, variant: u32, name: &str, _: usize) => self.variant(variant, name);
+        serialize_struct_variant(_: &str, variant: u32, name: &str, _: usize) => self.variant(variant, name);
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64> {
@@ -145,12 +168,12 @@ impl<const NAMED: bool> Serializer for Hasher<NAMED> {
         name: &str,
         value: &T,
     ) -> Result<u64> {
-        let mut parts = Parts::<NAMED>::variant(variant, name);
+        let mut parts = self.variant(variant, name);
         parts.add(value).map(|()| parts.hash)
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<u64> {
-        let mut parts = Parts::<NAMED>::new(is_ordered::<I>());
+        let mut parts = self.parts(is_ordered::<I>());
         items.into_iter().try_for_each(|item| parts.add(&item)).map(|()| parts.hash)
     }
 
@@ -161,7 +184,7 @@ impl<const NAMED: bool> Serializer for Hasher<NAMED> {
 
 macro_rules! compounds {
     ($($trait:ident::$method:ident($($name:ident)?) { $($rest:item)? })*) => {$(
-        impl<const NAMED: bool> ser::$trait for Parts<NAMED> {
+        impl<const NAMED: bool> ser::$trait for Parts<'_, NAMED> {
             type Ok = u64;
             type Error = Error;
 
@@ -189,7 +212,11 @@ compounds! {
     SerializeMap::serialize_value() {
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
             self.is_field = crate::cbor::is_name::<T>();
-            key.serialize(Hasher::<NAMED>).map(|key| self.key = mix(0, key))
+            let key = key.serialize(self.hasher)?;
+            let is_key = |name: &&str| self.hasher.serialize_str(name) == Ok(key);
+            self.is_omitted = self.hasher.omitted.iter().any(is_key);
+            self.key = mix(0, key);
+            Ok(())
         }
     }
 }

@@ -60,10 +60,12 @@
 //!   [`Application::needs`](application::Application::needs).
 #![forbid(unsafe_code)]
 
+mod advice;
 pub mod application;
 mod backup;
 mod cbor;
 mod checkpoint;
+mod defaults;
 mod encoding;
 mod entry;
 mod fields;
@@ -80,6 +82,7 @@ mod spool;
 mod state;
 #[cfg(test)]
 mod tests;
+mod trial;
 mod value;
 mod version;
 mod view;
@@ -87,15 +90,18 @@ mod view;
 /// What the host and the lab need to run an application. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::advice::{Advice, Advised};
     pub use crate::backup::{Backup, HAS_GROUPS};
     pub use crate::checkpoint::mark_diverged;
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
-    pub use crate::entry::{decode_command, encode_named, start};
-    pub use crate::format::{RUN_COMPATIBLE, Unverified};
-    pub use crate::gate::{Announcement, Gate, Rejection, build};
+    pub use crate::entry::{check_entry, decode_command, encode_named, start};
+    pub use crate::format::Unverified;
+    pub use crate::gate::{Announcement, Gate, Reading, Rejection, build, can_be_asked};
     pub use crate::hash::state_hash;
     pub use crate::machine::IS_SIMULATED;
     pub use crate::preflight::check_log;
+    pub use crate::trial::{Trial, judge};
+    pub use crate::value::{decode_value, encode_value};
     pub use crate::version::{
         Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,
     };

@@ -1,5 +1,6 @@
 //! The [`StateMachine`] implementation.
 
+use crate::advice::Advised;
 use crate::application::Application;
 use crate::entry::Operation;
 use crate::spool::{Finish, SharedSpool, Spool};
@@ -12,6 +13,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
 use holdfast_disk::{Disk, DiskFile};
+use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, Weak};
@@ -49,18 +51,16 @@ pub struct Durable<A: Application, D: Disk> {
     pinned: Option<(LogId, Weak<SharedSpool<D>>)>,
 }
 
+pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| payload.downcast_ref().copied()).unwrap_or("no message")
+}
+
 /// Adds the index of an entry to the message of a panic.
 fn with_index<T>(entry: &Entry, execute: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(execute)).unwrap_or_else(|payload| {
-        let text = payload
-            .downcast_ref::<String>()
-            .map(String::as_str)
-            .or_else(|| payload.downcast_ref().copied());
-        resume_unwind(Box::new(format!(
-            "at entry {}: {}",
-            entry.id.index.0,
-            text.unwrap_or("no message")
-        )))
+        let message = format!("at entry {}: {}", entry.id.index.0, panic_message(&*payload));
+        resume_unwind(Box::new(message))
     })
 }
 
@@ -80,6 +80,12 @@ impl<A: Application, D: Disk> Durable<A, D> {
     /// build, or if `A::default()` does not survive its round trip. The message names the remedy.
     /// Otherwise a disk fault.
     pub fn open(disk: D) -> Result<Self, StoreFault> {
+        Self::open_advised(disk).map_err(|advised| advised.error)
+    }
+
+    /// Like [`Durable::open`], with the remedy as data.
+    #[doc(hidden)]
+    pub fn open_advised(disk: D) -> Result<Self, Advised<StoreFault>> {
         // Report an unsupported type now rather than at the first checkpoint, where possible.
         State::new(A::default()).serialize().map_err(|e| StoreFault::Untrusted(e.to_string()))?;
         let (state, bytes) = checkpoint::load(&disk)?;
@@ -196,6 +202,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
                         observers.retain_mut(|it| it.executed(at, bytes, &result))
                     }
                     Effect::Replaced => observers.clear(),
+                    Effect::Tried(trial) => self.view.record_trial(entry.id.index, trial),
                     Effect::None => {}
                 }
                 replies.push((entry.id.index, result));
@@ -272,7 +279,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         // A failed write does not harm the state in memory, and the next checkpoint starts a new
         // file. Keeping the state means that readers never see it move backwards.
         if !self.write_failed || self.view.lock().is_err() {
-            let (state, _) = checkpoint::load(&self.disk)?;
+            let (state, _) = checkpoint::load(&self.disk).map_err(|advised| advised.error)?;
             self.durable = state.metadata.applied;
             self.view.replace(state);
         }

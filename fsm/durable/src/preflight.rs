@@ -3,10 +3,12 @@
 //! Invariant: a member neither votes nor serves with a build that its own directory proves incompatible.
 
 use crate::View;
+use crate::advice::Advised;
 use crate::application::Application;
 use crate::entry::Operation;
 use crate::format::{LoadError, RUN_COMPATIBLE};
 use crate::state::{State, check_conversion};
+use crate::trial::pending;
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{Body, Index, SnapshotMeta};
@@ -15,23 +17,33 @@ const STEP_BYTES: usize = 1 << 20;
 
 /// Decodes the snapshot and the entries after the state of `view`. Corruption is left to the replica, which repairs it.
 ///
+/// It also tries the pending migrations, so that a rolling upgrade fails at its first member.
+///
 /// # Errors
 /// The cause and the remedy.
-pub fn check_log<A: Application>(view: &View<A>, log: &impl LogStore) -> Result<(), String> {
+pub fn check_log<A: Application>(
+    view: &View<A>,
+    log: &impl LogStore,
+) -> Result<(), Advised<String>> {
     let (recovered, summary) = (log.recovered(), view.summary());
     if recovered.held.is_some() {
         return Ok(());
     }
     let (mut applied, mut has_names) =
         (view.metadata(|it| it.applied.index), summary.recorded.is_some());
+    let mut snapshot = None;
+    let mut is_upgraded = false;
     if let Some(meta) =
         recovered.snapshot.as_ref().filter(|_| applied < recovered.base.index.max(Index(1)))
     {
         let content = read(&log.snapshots(), meta).map_err(|fault| fault.to_string())?;
         match State::<A>::load(&content) {
-            Ok(state) => (applied, has_names) = (meta.last.index, state.types.recorded.is_some()),
+            Ok(state) => {
+                (applied, has_names) = (meta.last.index, state.types.recorded.is_some());
+                snapshot = Some(state);
+            }
             Err(LoadError::Corrupt(_)) => return Ok(()),
-            Err(error) => return Err(format!("the snapshot {error}")),
+            Err(error) => return Err(error.advised(|error| format!("the snapshot {error}"))),
         }
     }
     while (recovered.base.index..recovered.last.index).contains(&applied) {
@@ -46,16 +58,35 @@ pub fn check_log<A: Application>(view: &View<A>, log: &impl LogStore) -> Result<
                 if let (Operation::Upgrade(schema), false) = (&operation, has_names) {
                     check_conversion(&summary.own, schema)?;
                 }
+                is_upgraded |= matches!(operation, Operation::Upgrade(_));
                 has_names |=
                     matches!(operation, Operation::Upgrade(_) | Operation::Initial(Some(_), _));
                 Ok(())
             });
             checked.map_err(|why| {
-                format!("cannot apply entry {applied}: {why}. The data is intact; {RUN_COMPATIBLE}")
+                Advised::incompatible(format!(
+                    "cannot apply entry {applied}: {why}. The data is intact; {RUN_COMPATIBLE}"
+                ))
             })?;
         }
     }
-    Ok(())
+    // After the upgrade, it is too late for a rollback. Its migration has also seen a later state.
+    if is_upgraded {
+        return Ok(());
+    }
+    match &snapshot {
+        Some(state) => try_migrations(state),
+        None => try_migrations(&*view.lock().map_err(|poisoned| poisoned.to_string())?),
+    }
+}
+
+fn try_migrations<A: Application>(state: &State<A>) -> Result<(), Advised<String>> {
+    if state.metadata.newest_type == 0 || pending::<A>(&state.metadata).is_empty() {
+        return Ok(());
+    }
+    state.trial().map(drop).map_err(|why| {
+        Advised::incompatible(format!("{why}. The data is intact; fix that, or roll back"))
+    })
 }
 
 fn read(snapshots: &impl SnapshotStore, meta: &SnapshotMeta) -> Result<Vec<u8>, StoreFault> {

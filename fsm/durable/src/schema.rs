@@ -4,7 +4,6 @@
 //! nothing specific, so only `VERSION` shows a change inside them.
 
 use crate::application::Application;
-use crate::cbor::{self, inspect::Step};
 use crate::hash::mix;
 use postcard::{Error, Result};
 use serde::de::value::StrDeserializer;
@@ -32,13 +31,6 @@ fn checksum(name: &str) -> u32 {
 /// The two nearest enclosing fields or variants.
 type Parents<'a> = [&'a str; 2];
 
-fn checksum_of_parents(path: &[Step<'_>]) -> u32 {
-    let parents = path
-        .iter()
-        .fold([""; 2], |it, step| if let Step::Field(name) = step { [it[1], name] } else { it });
-    checksum(&parents.concat())
-}
-
 impl Schema {
     pub(crate) fn of<A: Application>() -> Self {
         let (state, command, reply) =
@@ -61,26 +53,10 @@ impl Schema {
         (checksum(&self.name), self.fingerprint)
     }
 
-    /// True if the command type is known to have this field or variant.
-    pub(crate) fn has_command(&self, path: &[Step<'_>]) -> bool {
-        let [before @ .., Step::Field(name) | Step::Variant(name)] = path else { return false };
-        self.commands.contains(&(checksum_of_parents(before), checksum(name)))
-    }
-
-    /// False if `item` is a number or null that the scalars of the command type at this path cannot hold.
-    pub(crate) fn holds_scalar(&self, path: &[Step<'_>], item: &[u8]) -> bool {
-        macro_rules! verdicts {
-            ($($kind:ident: $type:ty),*) => { [$((stringify!($kind), cbor::decode::<$type>(item).is_ok())),*] };
-        }
-        let verdicts = verdicts!(
-            deserialize_u8: u8, deserialize_u16: u16, deserialize_u32: u32, deserialize_u64: u64, deserialize_u128: u128,
-            deserialize_i8: i8, deserialize_i16: i16, deserialize_i32: i32, deserialize_i64: i64, deserialize_i128: i128,
-            deserialize_f32: f32, deserialize_f64: f64, deserialize_option: (), deserialize_unit: ()
-        );
-        let has = |kind| self.commands.contains(&(checksum_of_parents(path), checksum(kind)));
-        verdicts.iter().all(|it| !it.1)
-            || verdicts.iter().any(|it| it.1 && has(it.0))
-            || has("deserialize_any")
+    /// True if the command type is known to have a field or a variant with this name.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        let wanted = checksum(name);
+        self.commands.iter().any(|(_, known)| *known == wanted)
     }
 
     /// Checks that data with the `stored` schema belongs to this application. Without `NAME`, the state's type may be

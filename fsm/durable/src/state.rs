@@ -1,12 +1,14 @@
 //! The replicated state, and how entries change it.
 
 use crate::application::{Application, Context};
-use crate::cbor;
 use crate::entry::{self, Initial, Operation, Request};
-use crate::hash::{named_hash, state_hash};
+use crate::hash::{named_hash, named_hash_without, state_hash};
 use crate::requests::{Record, Requests};
 use crate::schema::Schema;
+use crate::trial::Trial;
+use crate::value::Value;
 use crate::version::version_of;
+use crate::{cbor, defaults};
 use bytes::Bytes;
 use holdfast_consensus::types::{Body, Entry, Index, LogId, Membership, Micros, SnapshotMeta};
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,8 @@ use std::time::Duration;
 
 /// The multiplier of 128-bit FNV.
 const DIGEST_PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
+/// A retry is recognized across builds if its command has at most this many defaults that are not empty.
+const DEFAULTS_MAX: usize = 10;
 
 /// Everything that is replicated besides the application's state.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -128,6 +132,20 @@ pub(crate) enum Effect {
     None,
     Executed(Context),
     Replaced,
+    Tried(Trial),
+}
+
+/// True if a build with the `earlier` types, which lack some fields that hold their default, gives the command this hash.
+fn is_earlier_form<C: Value>(command: &C, earlier: &Schema, hash: u64) -> bool {
+    let names = defaults::names(command).unwrap_or_default();
+    let whole = named_hash(command);
+    let names = names.iter().map(String::as_str).filter(|name| !earlier.has_name(name));
+    let names = names.filter(|name| named_hash_without(command, &[name]) != whole);
+    let names = Vec::from_iter(names.take(DEFAULTS_MAX));
+    (1..1_usize << names.len()).any(|subset| {
+        let omitted = names.iter().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1);
+        named_hash_without(command, &Vec::from_iter(omitted.map(|(_, name)| *name))) == hash
+    })
 }
 
 /// Invariant: the applied index and the application's state change and are stored together.
@@ -140,12 +158,25 @@ pub(crate) struct State<A> {
     pub(crate) own: Arc<Schema>,
     /// Set once the state has failed to read back. It is then compared with its copy in memory, which finds the cause.
     pub(crate) is_suspect: Arc<AtomicBool>,
+    /// A state that an earlier release has stored beyond the limit of nesting is exempt from it.
+    pub(crate) depth_max: usize,
+    /// The types before the last upgrade that this process has applied, and the time of that entry.
+    pub(crate) previous: Option<(Schema, Micros)>,
 }
 
 impl<A: Application> State<A> {
     pub(crate) fn new(app: A) -> Self {
         let (metadata, extension, types, is_suspect) = Default::default();
-        Self { metadata, extension, types, app, own: Schema::of::<A>().into(), is_suspect }
+        Self {
+            metadata,
+            extension,
+            types,
+            app,
+            own: Schema::of::<A>().into(),
+            is_suspect,
+            depth_max: cbor::DEPTH_MAX,
+            previous: None,
+        }
     }
 
     pub(crate) fn cheap_clone(&self) -> Option<Self> {
@@ -159,7 +190,15 @@ impl<A: Application> State<A> {
             app,
             own: Arc::clone(&self.own),
             is_suspect: Arc::clone(&self.is_suspect),
+            depth_max: self.depth_max,
+            previous: None,
         })
+    }
+
+    /// True while the cluster has yet to move to this build's types.
+    pub(crate) fn is_upgrading(&self) -> bool {
+        let recorded = self.types.recorded.as_ref();
+        recorded.is_some_and(|recorded| recorded.fingerprint != self.own.fingerprint)
     }
 
     fn context(&self, entry: &Entry) -> Context {
@@ -190,8 +229,12 @@ impl<A: Application> State<A> {
             Operation::Upgrade(schema) => effect = self.upgrade(entry, needs, schema)?,
             Operation::NamedCapture(fingerprint) => {
                 // Before its migration, a new field may differ between the members.
-                let takes_part = fingerprint == self.own.fingerprint
+                let is_own = fingerprint == self.own.fingerprint;
+                let takes_part = is_own
                     && self.types.recorded.as_ref().is_some_and(|it| it.fingerprint == fingerprint);
+                if is_own && !takes_part {
+                    effect = Effect::Tried(self.trial());
+                }
                 self.extension.captured =
                     takes_part.then(|| CapturedHash::of(&self.app, named_hash));
                 (self.types.captured_at, self.extension.is_hashed) = (entry.id.index, true);
@@ -272,7 +315,8 @@ impl<A: Application> State<A> {
                 self.extension.requests.map_results(entry::with_names::<A>);
             }
         }
-        (self.types.recorded, self.types.replay_floor) = (Some(schema), entry.id.index);
+        self.previous = self.types.recorded.replace(schema).map(|types| (types, entry.time));
+        self.types.replay_floor = entry.id.index;
         (self.extension.captured, self.extension.is_hashed) = (None, false);
         let (context, mut effect) = (self.context(entry), Effect::None);
         for version in context.version() + 1..=version_of(needs).unwrap_or(0) {
@@ -292,12 +336,23 @@ impl<A: Application> State<A> {
         if has_names && request.has_room.is_none() {
             self.types.replay_floor = entry.id.index;
         }
+        let is_upgrading = self.is_upgrading();
         let (context, requests) = (self.context(entry), &mut self.extension.requests);
         let hash = if has_names { named_hash::<A::Command> } else { state_hash };
         let once = request.once.map(|(id, window)| (id, window, hash(&command)));
         let has_room = request.has_room.unwrap_or_else(|| !requests.is_full());
-        let earlier = once.and_then(|(id, _, hash)| match requests.get(id) {
-            Some(it) if [hash, state_hash(&command)].contains(&it.command_hash) => {
+        // Only a request from before the end of an upgrade can have been recorded with other types.
+        let earlier_types = |recorded_at: Micros| match &self.previous {
+            _ if is_upgrading => self.types.recorded.as_ref(),
+            Some((types, until)) if recorded_at <= *until => Some(types),
+            _ => None,
+        };
+        let earlier = once.and_then(|(id, window, hash)| match requests.get(id) {
+            Some(it)
+                if [hash, state_hash(&command)].contains(&it.command_hash)
+                    || earlier_types(it.expires.saturating_sub(window))
+                        .is_some_and(|types| is_earlier_form(&command, types, it.command_hash)) =>
+            {
                 Some(it.result.clone())
             }
             Some(_) => Some(entry::ID_REUSED.into()),
@@ -307,7 +362,8 @@ impl<A: Application> State<A> {
             return (result, Effect::None);
         }
         let reply = self.app.apply(command, &context);
-        let result = if has_names { entry::named_reply(&reply) } else { entry::reply(&reply) };
+        let result =
+            if has_names { entry::named_reply(&reply, is_upgrading) } else { entry::reply(&reply) };
         if let Some((id, window, command_hash)) = once {
             let expires = entry.time.saturating_add(window);
             requests.insert(id, Record { expires, command_hash, result: result.clone() });

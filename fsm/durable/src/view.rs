@@ -5,12 +5,18 @@ use crate::entry;
 use crate::format::Unverified;
 use crate::schema::Schema;
 use crate::state::{Metadata, State};
+use crate::trial::Trial;
+use crate::version::Unsupported;
 use bytes::Bytes;
 use holdfast_consensus::types::{Index, Membership};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::{Mutex, MutexGuard, TryLockError};
 use thiserror::Error;
+
+/// Every member may start a trial at the same time, so several are remembered.
+const TRIALS_MAX: usize = 16;
 
 /// `apply` panicked, so the state in memory may hold part of a command.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error)]
@@ -37,6 +43,12 @@ pub struct Summary {
     pub is_compared: bool,
     /// Why this build cannot apply the next entry.
     pub unsupported: Option<String>,
+    /// Why the cluster does not move to this build, although every member runs it.
+    pub withheld: Option<Unsupported>,
+    /// The index of the last applied entry.
+    pub applied: Index,
+    /// The results of the latest trials, by the index of their entry.
+    pub trials: BTreeMap<Index, Trial>,
     groups_index: u64,
     pub(crate) own: Arc<Schema>,
     pub(crate) recorded: Option<Arc<Schema>>,
@@ -51,6 +63,12 @@ impl Summary {
         self.recorded
             .as_ref()
             .is_some_and(|it| it.fingerprint == self.own.fingerprint && it.name == self.own.name)
+    }
+
+    /// True if the cluster stores names, and has yet to move to this build's version and types.
+    #[must_use]
+    pub fn is_upgrading(&self) -> bool {
+        self.recorded.as_ref().is_some_and(|it| it.fingerprint != self.own.fingerprint)
     }
 
     /// The cluster's version, once it stores names.
@@ -142,6 +160,20 @@ impl<A: Application> View<A> {
         self.summary_mut().clone()
     }
 
+    /// Sets [`Summary::withheld`], and returns its earlier value.
+    #[doc(hidden)]
+    pub fn withhold_upgrade(&self, why: Option<Unsupported>) -> Option<Unsupported> {
+        std::mem::replace(&mut self.summary_mut().withheld, why)
+    }
+
+    pub(crate) fn record_trial(&self, at: Index, trial: Trial) {
+        let trials = &mut self.summary_mut().trials;
+        trials.insert(at, trial);
+        if trials.len() > TRIALS_MAX {
+            trials.pop_first();
+        }
+    }
+
     /// True until the initial state is recorded or a command is applied.
     #[doc(hidden)]
     #[must_use]
@@ -194,10 +226,15 @@ impl<A: Application> View<A> {
     pub(crate) fn summarize(&self, State { metadata, extension, types, own, .. }: &State<A>) {
         let mut summary = self.summary_mut();
         summary.newest_type = metadata.newest_type;
+        summary.applied = metadata.applied.index;
         summary.groups_index = metadata.groups_index.0;
         summary.own = Arc::clone(own);
         if summary.recorded.as_deref() != types.recorded.as_ref() {
             summary.recorded = types.recorded.clone().map(Arc::new);
+        }
+        if summary.is_current() {
+            summary.trials.clear();
+            summary.withheld = None;
         }
         // Without a checkpoint, the floor is only known to be within the snapshot.
         summary.replay_floor =

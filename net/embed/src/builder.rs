@@ -4,7 +4,7 @@ use crate::App;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
 use holdfast_host::config::Timing;
-use holdfast_host::internal::{FrontEnd, Listener};
+use holdfast_host::internal::{FrontEnd, Listener, address_of};
 use holdfast_host::peer::auth::Token;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -105,7 +105,9 @@ impl Builder {
     /// A setting is invalid, the directory cannot be opened, or this build cannot read its data.
     pub async fn start<A: App>(self, peers: TcpListener) -> Result<Host<A>, Error> {
         self.invalid.map_or(Ok(()), Err)?;
-        let inner = self.inner.start_app(peers).await.map_err(|error| Error::of_host(&error))?;
+        let address = address_of(&peers).map_err(|error| Error::of_host(&error.into(), None))?;
+        let started = self.inner.start_app_on(address, peers.into()).await;
+        let inner = started.map_err(|error| Error::of_advised(&error))?;
         Ok(Host { inner, timeout: self.timeout })
     }
 
@@ -119,7 +121,7 @@ impl Builder {
     ) -> Result<(Host<A>, holdfast_host::Host<holdfast_host::AppMachine<A>>), Error> {
         self.invalid.map_or(Ok(()), Err)?;
         let started = self.inner.segment_bytes(segment_bytes).start_app_on(address, peers).await;
-        let inner = started.map_err(|error| Error::of_host(&error))?;
+        let inner = started.map_err(|error| Error::of_advised(&error))?;
         Ok((Host { inner: inner.clone(), timeout: self.timeout }, inner))
     }
 }

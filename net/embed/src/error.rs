@@ -1,16 +1,13 @@
 //! The error of every call.
 
 use holdfast_consensus::fault::{LogFault, Refusal, StopReason, StoreFault};
-use holdfast_durable::internal::RUN_COMPATIBLE;
+use holdfast_durable::internal::{Advice, Advised};
 use holdfast_host::internal::{FrontEnd, advises_replacement};
 use holdfast_host::{CallError, HostError};
 use std::error::Error as StdError;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::{fmt, io};
-
-/// How the record in the directory of a diverged member recommends its replacement.
-const REPLACE_DIVERGED: &str = "with another, empty directory, and replace it";
 
 /// Why a call failed. Its message gives the cause and the remedy. Comparisons ignore its source.
 #[derive(Clone, PartialEq, Eq)]
@@ -141,7 +138,11 @@ impl Error {
         self
     }
 
-    pub(crate) fn of_host(error: &HostError) -> Self {
+    pub(crate) fn of_advised(advised: &Advised<HostError>) -> Self {
+        Self::of_host(&advised.error, advised.advice)
+    }
+
+    pub(crate) fn of_host(error: &HostError, advice: Option<Advice>) -> Self {
         let kind = match error {
             HostError::Config(_) => ErrorKind::Invalid,
             HostError::Disk { .. } | HostError::Directory(_) | HostError::Machine(_) => {
@@ -152,14 +153,16 @@ impl Error {
         let text = error.to_string();
         let new = Self::new(kind, FrontEnd::Crate.translate(&text));
         match error {
+            _ if advice == Some(Advice::RunCompatibleBuild) => {
+                new.with_remedy(Some(Remedy::RunCompatibleBuild))
+            }
             // As a source, this error would repeat the executable's advice.
-            _ if advises_replacement(&text) || text.contains(REPLACE_DIVERGED) => {
+            _ if advice == Some(Advice::Replace) || advises_replacement(&text) => {
                 new.with_remedy(Some(Remedy::Replace))
             }
             HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
                 new.caused_by(io::Error::new(error.kind(), error.to_string()))
             }
-            _ if text.contains(RUN_COMPATIBLE) => new.with_remedy(Some(Remedy::RunCompatibleBuild)),
             HostError::Config(cause) => new.caused_by(cause.clone()),
             HostError::Directory(cause) => new.caused_by(cause.clone()),
             HostError::Stopped(cause) => new.caused_by(cause.clone()),
@@ -249,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_stopped_member_has_a_remedy() {
-        let stopped = |reason| Error::of_host(&HostError::Stopped(reason));
+        let stopped = |reason| Error::of_host(&HostError::Stopped(reason), None);
         let older = stopped(StopReason::UnknownEntryType { at: Index(1), kind: 9 });
         assert_eq!(older.remedy(), Some(Remedy::RunCompatibleBuild));
         let error = stopped(StopReason::Diverged { at: Index(1), detail: String::new() });
@@ -264,7 +267,7 @@ mod tests {
         }
         let full = io::ErrorKind::StorageFull;
         let error =
-            clone(&Error::of_host(&HostError::Disk { dir: "d".into(), error: full.into() }));
+            clone(&Error::of_host(&HostError::Disk { dir: "d".into(), error: full.into() }, None));
         assert_eq!(
             error.source().and_then(|it| it.downcast_ref()).map(io::Error::kind),
             Some(full)

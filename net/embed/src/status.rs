@@ -28,6 +28,9 @@ pub struct Status {
     /// The [`App::VERSION`] that the cluster has moved to. `None` before its first call, and while it still uses the
     /// encoding of Holdfast 0.1.3, in which types must not change.
     pub version: Option<u16>,
+    /// Why the cluster keeps its version, although every member runs this build. It serves meanwhile, and can be rolled
+    /// back.
+    pub upgrade_withheld: Option<String>,
     /// The nodes that were last seen in another cluster which shares a member's name with this one.
     pub rivals: Vec<String>,
 }
@@ -71,6 +74,7 @@ impl Status {
             not_ready: published.not_ready().or_else(|| core.doubt()),
             members,
             version: None,
+            upgrade_withheld: None,
             rivals: core.rivals(),
         }
     }
@@ -134,7 +138,9 @@ impl<A: App> Host<A> {
     #[doc = example!("status")]
     #[must_use]
     pub fn status(&self) -> Status {
-        Status { version: self.inner.view().summary().version(), ..Status::of(self.inner.core()) }
+        let summary = self.inner.view().summary();
+        let upgrade_withheld = summary.withheld.as_ref().map(ToString::to_string);
+        Status { version: summary.version(), upgrade_withheld, ..Status::of(self.inner.core()) }
     }
 
     /// This member's metrics in the Prometheus text format, for your own endpoint. They include `holdfast_ready`,

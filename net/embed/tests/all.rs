@@ -4,5 +4,6 @@
 mod cluster;
 mod examples;
 mod members;
+mod migrations;
 mod port;
 mod upgrades;

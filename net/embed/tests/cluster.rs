@@ -1,4 +1,5 @@
 //! Members in this process, on loopback. Each test target has its own module `port`, simulated or real.
+#![allow(dead_code, reason = "each target uses its own part")]
 
 use crate::port::Port;
 use holdfast::{App, Builder, Context, Error, Host};

@@ -6,18 +6,21 @@ use crate::handle::Handle;
 use crate::host::Host;
 use crate::host_core::HostCore;
 use crate::proposer::{Proposer, barrier, committed};
+use crate::question::{Answer, Question};
 use crate::registry::{Pending, Registry};
 use crate::runner::RealLog;
+use crate::upgrade::trial_at;
 use bytes::Bytes;
 use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Announcement, Gate, build, check_log, required_to_join};
+use holdfast_durable::internal::{Advice, Advised, Announcement, Gate};
+use holdfast_durable::internal::{build, check_entry, check_log, required_to_join};
 use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
 use holdfast_log::RealDisk;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 /// The state machine that stores an [`App`] in real files.
@@ -129,9 +132,16 @@ impl<A: Application> AppRegistry<A> {
         host: &Arc<HostCore>,
         view: &View<A>,
         log: &RealLog,
-    ) -> Result<(), String> {
+    ) -> Result<(), Advised<String>> {
         host.set_registry(Self { host: Arc::downgrade(host), view: view.clone() });
         host.peers.present(false, |me| me.build = build::<A>());
+        let remembered = host.builds.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let peers =
+            view.membership().names.into_iter().filter(|(_, name)| *name != host.settings.name);
+        let peers = peers.map(|(member, name)| (name, remembered.get(&member).cloned()));
+        let advice = Some(Advice::RunCompatibleBuild);
+        let checked = Gate::new(view, peers.collect()).check_start();
+        checked.map_err(|why| Advised { error: why.to_string(), advice })?;
         check_log(view, log)
     }
 }
@@ -165,6 +175,13 @@ impl<A: Application> Registry for AppRegistry<A> {
 
     fn unsupported(&self) -> Option<String> {
         self.view.summary().unsupported
+    }
+
+    fn answer(&self, question: Question) -> Option<Answer> {
+        Some(match question {
+            Question::Reads(entry) => Answer::Reads(check_entry::<A>(&entry)),
+            Question::Trial(at) => trial_at(&self.view, at),
+        })
     }
 
     fn replace(&self, group: u64, expected: Option<Bytes>, value: Vec<u8>) -> Pending<'_, bool> {

@@ -5,10 +5,10 @@ use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{Settings, home_options};
+use crate::maintenance::maintain;
 use crate::peer::auth::Token;
 use crate::peer::{Listener, PeerAddress, is_loopback};
 use crate::plain;
-use crate::proposer::maintain;
 use crate::restore::BackupFile;
 use crate::tls::Security;
 use crate::wording::FrontEnd;
@@ -16,7 +16,7 @@ use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::Durable;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Backup, announced};
+use holdfast_durable::internal::{Advised, Backup, announced};
 use holdfast_log::{HomeOptions, RealDisk};
 use holdfast_socket::address::HostPort;
 use std::fmt::Display;
@@ -164,21 +164,26 @@ impl Builder {
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
-        self.start_app_on(address_of(&listener)?, listener.into()).await
+        let started = self.start_app_on(address_of(&listener)?, listener.into()).await;
+        started.map_err(|advised| advised.error)
     }
 
-    /// Like [`Builder::start_app`], with a listener that may be simulated.
+    /// Like [`Builder::start_app`], with a listener that may be simulated. An error has its remedy as data.
     #[doc(hidden)]
     pub async fn start_app_on<A: Application>(
         self,
         address: SocketAddr,
         listener: Listener,
-    ) -> Result<Host<AppMachine<A>>, HostError> {
-        let open = |disk: &RealDisk| Durable::<A, _>::open(disk.clone());
+    ) -> Result<Host<AppMachine<A>>, Advised<HostError>> {
+        let open = |disk: &RealDisk| {
+            let opened = Durable::<A, _>::open_advised(disk.clone());
+            opened.map_err(|advised| advised.map(|fault| fault.to_string()))
+        };
         let backup = self.backup.clone().filter(|_| self.bootstraps());
         let backup = backup.map(|path| BackupFile { path, load: Backup::load::<A> });
         let compare_interval = self.compare_interval;
-        let settings = Settings { newest_type: announced::<A>(), ..self.validate(address)? };
+        let settings = self.validate(address).map_err(HostError::from)?;
+        let settings = Settings { newest_type: announced::<A>(), ..settings };
         let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
         holdfast_env::spawn(maintain::<A>(
             Arc::clone(&host.core),
@@ -202,7 +207,9 @@ impl Builder {
         open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
     ) -> Result<Host<M>, HostError> {
         let settings = self.validate(address_of(&listener)?)?;
-        plain::start(settings, None, listener.into(), open, |_, _, _| Ok(())).await
+        let open = |disk: &RealDisk| open(disk).map_err(|error| error.to_string().into());
+        let started = plain::start(settings, None, listener.into(), open, |_, _, _| Ok(())).await;
+        started.map_err(|advised| advised.error)
     }
 
     fn validate(self, address: SocketAddr) -> Result<Settings, ConfigError> {
@@ -285,7 +292,8 @@ impl Builder {
     }
 }
 
-fn address_of(listener: &TcpListener) -> Result<SocketAddr, ConfigError> {
+/// The address of a listener.
+pub fn address_of(listener: &TcpListener) -> Result<SocketAddr, ConfigError> {
     listener.local_addr().map_err(|e| wrong("listener", e.to_string()))
 }
 

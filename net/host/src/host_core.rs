@@ -9,6 +9,7 @@ use crate::handle::inbox::Input;
 use crate::metrics::Metrics;
 use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
+use crate::question::Questions;
 use crate::registry::Registry;
 use crate::tls::Security;
 use crate::wording::{Advice, FrontEnd};
@@ -16,6 +17,7 @@ use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, ReplicaConfig, SnapshotPolicy};
+use holdfast_durable::internal::{Advice as Remedy, Advised};
 use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
 use std::collections::BTreeMap;
@@ -25,6 +27,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Something that runs Raft groups: a [`Host`](crate::Host), or a node of `holdfast-net`.
 pub trait AsHost: Sync {
@@ -143,6 +146,11 @@ pub struct HostCore {
     pub(crate) pending: Mutex<PendingRequests>,
     /// Includes the builds that an earlier process stored.
     pub(crate) builds: Mutex<Builds>,
+    pub(crate) questions: Questions,
+    /// A call waits for the upgrade of the cluster.
+    pub(crate) upgrade_wanted: Notify,
+    /// The remedy of the error with which this host ends.
+    remedy: OnceLock<Remedy>,
     /// Random for each start, so that request ids are unique across members and restarts.
     request_prefix: u64,
     requests: AtomicU64,
@@ -165,6 +173,9 @@ impl HostCore {
             registry: OnceLock::new(),
             pending: Mutex::default(),
             builds: Mutex::new(builds),
+            questions: Questions::default(),
+            upgrade_wanted: Notify::new(),
+            remedy: OnceLock::new(),
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),
         })
@@ -173,6 +184,20 @@ impl HostCore {
     /// Formats a message of the consensus core or the log. See [`FrontEnd::translate`].
     pub(crate) fn explain(&self, message: impl Display) -> String {
         self.settings.front_end.translate(&message.to_string())
+    }
+
+    /// Keeps the remedy of an error that ends this host, because [`HostError`] has no room for it.
+    pub(crate) fn fail(&self, Advised { error, advice }: Advised<HostError>) -> HostError {
+        if let Some(advice) = advice {
+            self.remedy.get_or_init(|| advice);
+        }
+        error
+    }
+
+    /// The remedy of the error with which this host has ended, if it is known.
+    #[must_use]
+    pub fn remedy(&self) -> Option<Remedy> {
+        self.remedy.get().copied()
     }
 
     /// Why an application's state may not be the cluster's, so that it must not be served.

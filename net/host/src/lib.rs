@@ -36,11 +36,13 @@ mod handle;
 mod host;
 mod host_core;
 mod log_limiter;
+mod maintenance;
 mod membership;
 pub mod metrics;
 pub mod peer;
 mod plain;
 mod proposer;
+mod question;
 mod registry;
 #[doc(hidden)]
 pub mod restore;
@@ -50,6 +52,7 @@ mod runner;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]
 pub mod tls;
+mod upgrade;
 mod wording;
 
 pub use app::AppMachine;
@@ -73,6 +76,7 @@ pub use host_core::AsHost;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::admin::{Admin, AdminError, Operation};
+    pub use crate::builder::address_of;
     pub use crate::critical::spawn_critical;
     pub use crate::gauges::gauge;
     pub use crate::groups::Groups;
@@ -86,6 +90,7 @@ pub mod internal {
     pub use crate::membership::{Approval, MemberBuild};
     pub use crate::peer::Listener;
     pub use crate::proposer::Proposer;
+    pub use crate::question::{Answer, Question};
     pub use crate::registry::{Pending, Registry, Unfit};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};

@@ -12,16 +12,17 @@ use crate::startup::Startup;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_durable::internal::{Advice, Advised};
 use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
-use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
 const CACHE_BYTES: usize = 4 << 20;
 
-type Prepare<M> = fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog) -> Result<(), String>;
+type Prepare<M> =
+    fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog) -> Result<(), Advised<String>>;
 
 /// Stops a host whose start is cancelled, because no handle to it would exist.
 struct StopOnDrop<'a>(Option<&'a HostCore>);
@@ -35,23 +36,26 @@ impl Drop for StopOnDrop<'_> {
 }
 
 /// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
-pub(crate) async fn start<M: StateMachine, E: Display>(
+pub(crate) async fn start<M: StateMachine>(
     settings: Settings,
     backup: Option<BackupFile>,
     listener: Listener,
-    open: impl FnOnce(&RealDisk) -> Result<M, E> + Send + 'static,
+    open: impl FnOnce(&RealDisk) -> Result<M, Advised<String>> + Send + 'static,
     prepare: Prepare<M>,
-) -> Result<Host<M>, HostError> {
+) -> Result<Host<M>, Advised<HostError>> {
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
     let admin = Admin::install(&host);
     let running = startup.spawn(async move |mut startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
         let mut home = HostDirectory::open(&startup.disk, &options)?;
+        let host = Arc::clone(&startup.host);
         if let Some(file) = backup.filter(|_| !home.is_formed()) {
-            startup.backup = Some(home.backup.insert(file.read()?).label.clone());
+            let backup = file.read().map_err(|error| host.fail(error))?;
+            startup.backup = Some(home.backup.insert(backup).label.clone());
         }
-        let machine = open(&startup.disk).map_err(|e| HostError::Machine(e.to_string()))?;
+        let unopened = |error: Advised<String>| host.fail(error.map(HostError::Machine));
+        let machine = open(&startup.disk).map_err(unopened)?;
         // Invariant: a new member starts from the empty state, like every other replica of its cluster.
         if !home.is_formed() && machine.applied().last != LogId::default() {
             return Err(HostError::Machine(
@@ -60,12 +64,11 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
                     .to_owned(),
             ));
         }
-        prepare(&startup.host, &machine.view(), home.home.log()).map_err(HostError::Machine)?;
+        prepare(&startup.host, &machine.view(), home.home.log()).map_err(unopened)?;
         if send_view.send(machine.view()).is_err() {
             // The caller has cancelled the start.
             return Ok(());
         }
-        let host = Arc::clone(&startup.host);
         run(startup, listener, home, machine).await.inspect_err(|error| {
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
@@ -79,7 +82,10 @@ pub(crate) async fn start<M: StateMachine, E: Display>(
     drop(cancelled);
     match view {
         Ok(view) => Ok(Host::new(host, admin, view, running)),
-        Err(_) => Err(running.join().await.err().unwrap_or(HostError::Panicked)),
+        Err(_) => {
+            let error = running.join().await.err().unwrap_or(HostError::Panicked);
+            Err(Advised { error, advice: host.remedy() })
+        }
     }
 }
 
@@ -100,9 +106,12 @@ async fn run<M: StateMachine>(
     config.core.cache_bytes = CACHE_BYTES;
     let seed = clock::random_u64().map_err(HostError::Random)?;
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
-    let registry = startup.host.registry().cloned();
+    let host = Arc::clone(&startup.host);
     let stopped = startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?;
-    let diverged = stopped.divergence().and_then(|evidence| registry?.diverged(&disk, evidence));
+    let diverged =
+        stopped.divergence().and_then(|evidence| host.registry()?.diverged(&disk, evidence));
     let closed = stopped.close(&disk);
-    diverged.map_or(closed, |why| Err(HostError::Stopped(StopReason::NeedsOperator(why))))
+    let Some(why) = diverged else { return closed };
+    let error = HostError::Stopped(StopReason::NeedsOperator(why));
+    Err(host.fail(Advised { error, advice: Some(Advice::Replace) }))
 }

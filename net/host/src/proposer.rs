@@ -1,28 +1,28 @@
 //! Proposes the entries of an application in group 0: its initial state, its upgrades, its commands and comparisons of its state.
 
+use crate::admin::ask;
 use crate::clock;
 use crate::error::CallError;
 use crate::handle::Handle;
-use crate::handle::state::Published;
 use crate::host_core::HostCore;
+use crate::membership::MemberBuild;
+use crate::question::{Answer, Question};
 use bytes::Bytes;
-use holdfast_consensus::Term;
+use holdfast_consensus::capabilities::ADMIN_MESSAGE_MAX;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
+use holdfast_consensus::quorum::reached;
+use holdfast_consensus::{Index, MemberId, Term};
 use holdfast_durable::application::{Application, RequestId};
-use holdfast_durable::internal::{self as entry, Gate, Rejection};
+use holdfast_durable::internal::{self as entry, Gate, Reading, Rejection, can_be_asked};
 use holdfast_durable::{View, decode_reply};
 use holdfast_env as env;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The pause while a member's first handshake is awaited.
+/// The pause while a member's first handshake or the upgrade of the cluster is awaited.
 const HANDSHAKE_POLL: Duration = Duration::from_millis(20);
-
-/// How often an idle member checks whether a rolling upgrade is complete.
-const UPGRADE_POLL: Duration = Duration::from_millis(500);
 
 /// Makes proposals that share a deadline.
 pub struct Proposer<'a, A> {
@@ -65,15 +65,69 @@ impl<'a, A: Application> Proposer<'a, A> {
         // Otherwise the gate could miss a member that has joined.
         let is_routine = self.host.primary.state.get().caught_up
             && summary.newest_type >= needs.max(if id.is_some() { entry::VERSIONED } else { 0 });
-        let bytes = match self.gate().command(command, id, nonce) {
+        let mut gate = self.gate();
+        let bytes = match gate.command(command, id, nonce) {
             Ok(bytes) if is_routine => bytes,
             Err(Rejection::Invalid(error)) => return Err(CallError::Command(error)),
-            _ => self.admitted(Box::pin(self.current_gate()).await?.command(command, id, nonce))?,
+            _ => {
+                gate = Box::pin(self.current_gate()).await?;
+                self.admitted(gate.command(command, id, nonce))?
+            }
         };
+        if !gate.other_builds().is_empty() {
+            Box::pin(self.ask_other_builds(&bytes)).await?;
+        }
         match &*self.propose(bytes).await? {
             entry::ID_REUSED => Err(CallError::RequestIdReused),
             entry::TOO_MANY_REQUESTS => Err(CallError::TooManyRequests),
             result => decode_reply::<A>(result).map_err(CallError::Reply),
+        }
+    }
+
+    /// Invariant: a command is proposed only if no build has said that it would stop there, and the members whose builds
+    /// have read it are a majority.
+    async fn ask_other_builds(&self, entry: &Bytes) -> Result<(), CallError> {
+        // Half of a message is the limit of a command, so the replica would reject this one too.
+        if entry.len() > ADMIN_MESSAGE_MAX / 2 {
+            return Err(CallError::Rejected(Refusal::TooLarge));
+        }
+        let members = self.host.member_builds();
+        let gate = self.gate_of(&members);
+        let mut absent = Vec::new();
+        for mut positions in gate.other_builds() {
+            // The members take turns, so that a retry passes one that has stalled.
+            let turn = self.host.questions.next_turn() % positions.len();
+            positions.rotate_left(turn);
+            let is_connected =
+                |position: &&usize| self.host.peers.accepts_admin(members[**position].member);
+            let (position, reading) = match positions.iter().find(is_connected) {
+                Some(position) => (*position, self.reading(&members[*position], entry).await?),
+                None => {
+                    absent.extend(positions.iter().map(|position| members[*position].member));
+                    (positions[0], Reading::Absent)
+                }
+            };
+            self.admitted(gate.check_reading(position, entry, reading))?;
+        }
+        self.require_majority_without(&absent)
+    }
+
+    pub(crate) fn require_majority_without(&self, absent: &[MemberId]) -> Result<(), CallError> {
+        let published = self.host.primary.state.get();
+        let is_present = |member: MemberId| u64::from(!absent.contains(&member));
+        match &published.replica {
+            Some(replica) if reached(&replica.membership, is_present) == 1 => Ok(()),
+            _ => Err(CallError::Rejected(Refusal::Busy)),
+        }
+    }
+
+    async fn reading(&self, build: &MemberBuild, entry: &Bytes) -> Result<Reading, CallError> {
+        if !build.runs.as_ref().is_some_and(can_be_asked) {
+            return Ok(Reading::Unanswerable);
+        }
+        match ask(self.host, build.member, Question::Reads(entry.clone()), self.remaining()).await {
+            Some(Answer::Reads(answer)) => Ok(Reading::Answered(answer)),
+            _ => Err(CallError::Rejected(Refusal::Busy)),
         }
     }
 
@@ -83,32 +137,66 @@ impl<'a, A: Application> Proposer<'a, A> {
         barrier(&self.host.primary, self.remaining()).await
     }
 
-    /// Invariant: the initial state is in the log before the first command, and so is an upgrade that all members are
-    /// known to be ready for.
+    /// Invariant: the initial state is in the log before the first command. A call also waits for an upgrade that all
+    /// members are ready for, unless that is withheld or takes half of its time.
     pub(crate) async fn prepare(&self) -> Result<(), CallError> {
-        if self.view.summary().is_current()
-            || !self.view.needs_initial() && matches!(self.gate().preparation(0), Ok(None))
-        {
-            return Ok(());
+        if self.view.needs_initial() {
+            let entry = self.current_gate().await?.preparation(self.host.request_id());
+            // The barrier may have shown that the cluster has a state already.
+            if let Some(bytes) = self.admitted(entry)?.filter(|_| self.view.needs_initial()) {
+                self.propose(bytes).await.map_err(|error| match error {
+                    // The caller's own entry has not been proposed.
+                    CallError::Unknown(why) => CallError::Rejected(why),
+                    error => error,
+                })?;
+            }
         }
-        let entry = self.current_gate().await?.preparation(self.host.request_id());
-        let Some(bytes) = self.admitted(entry)? else { return Ok(()) };
-        match self.propose(bytes).await {
-            // The caller's own entry has not been proposed.
-            Err(CallError::Unknown(why)) => Err(CallError::Rejected(why)),
-            result => result.map(drop),
+        let patience = self.remaining() / 2;
+        while self.is_upgrade_due()
+            && self.view.summary().withheld.is_none()
+            && self.remaining() > patience
+        {
+            self.host.upgrade_wanted.notify_one();
+            env::sleep(HANDSHAKE_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// True if every member runs this build, and the cluster has yet to move to it.
+    pub(crate) fn is_upgrade_due(&self) -> bool {
+        !self.view.summary().is_current()
+            && !self.view.needs_initial()
+            && !self.host.primary.state.get().is_ending()
+            && matches!(self.gate().preparation(0), Ok(Some(_)))
+    }
+
+    /// The entry that moves the cluster to this build, if that is still due after a barrier.
+    pub(crate) async fn upgrade_entry(&self) -> Result<Option<Bytes>, CallError> {
+        self.admitted(self.current_gate().await?.preparation(self.host.request_id()))
+    }
+
+    /// Returns the index of the trial.
+    pub(crate) async fn propose_trial(&self) -> Result<Index, CallError> {
+        let command = self.gate().trial(self.host.request_id());
+        match self.host.primary.call(Call::ProposeUnique { command }, self.remaining(), None).await
+        {
+            Outcome::Committed { at, .. } => Ok(at.index),
+            Outcome::NotCommitted(why) | Outcome::Unknown(why) => Err(CallError::Rejected(why)),
+            other => unreachable!("a proposal ended as {other:?}"),
         }
     }
 
     fn gate(&self) -> Gate<A> {
-        Gate::new(
-            self.view,
-            self.host.member_builds().into_iter().map(|it| (it.name, it.runs)).collect(),
-        )
+        self.gate_of(&self.host.member_builds())
+    }
+
+    fn gate_of(&self, members: &[MemberBuild]) -> Gate<A> {
+        let members = members.iter().map(|member| (member.name.clone(), member.runs.clone()));
+        Gate::new(self.view, members.collect())
     }
 
     /// The gate with every committed member and entry.
-    async fn current_gate(&self) -> Result<Gate<A>, CallError> {
+    pub(crate) async fn current_gate(&self) -> Result<Gate<A>, CallError> {
         barrier(&self.host.primary, self.remaining()).await?;
         // Just after a bootstrap or a join, a member's first handshake may still be on its way.
         let is_needed = || entry::version_of(self.view.summary().newest_type) < Some(A::VERSION);
@@ -130,7 +218,7 @@ impl<'a, A: Application> Proposer<'a, A> {
         })
     }
 
-    async fn propose(&self, command: Bytes) -> Result<Bytes, CallError> {
+    pub(crate) async fn propose(&self, command: Bytes) -> Result<Bytes, CallError> {
         let primary = &self.host.primary;
         committed(match self.term {
             Some(term) => primary.propose_in(term, command, self.remaining(), None).await,
@@ -155,66 +243,4 @@ pub(crate) async fn barrier(group: &Handle, within: Duration) -> Result<(), Call
         Outcome::NotCommitted(why) | Outcome::Unknown(why) => Err(CallError::Rejected(why)),
         other => unreachable!("a barrier ended as {other:?}"),
     }
-}
-
-/// Completes rolling upgrades, and compares the members' states at this interval, until the host stops.
-pub(crate) async fn maintain<A: Application>(
-    host: Arc<HostCore>,
-    view: View<A>,
-    interval: Option<Duration>,
-) {
-    let upgrade = async {
-        loop {
-            env::sleep(UPGRADE_POLL).await;
-            let proposer = Proposer::new(&host, &view, None, host.settings.write_timeout);
-            if !view.needs_initial()
-                && let Err(error) = proposer.prepare().await
-            {
-                tracing::debug!("the upgrade of the cluster is postponed: {error}");
-            }
-        }
-    };
-    let repeat = async {
-        let mut compared = Vec::new();
-        loop {
-            // Hashing reads the whole state, so the pause grows by a second per megabyte.
-            let by_size = Duration::from_micros(view.summary().checkpoint_bytes);
-            env::sleep(interval.unwrap_or_default().max(by_size)).await;
-            // Another build may read an unchanged state differently.
-            let builds = host.member_builds();
-            let is_due =
-                (!view.summary().is_compared || builds != compared) && !view.needs_initial();
-            if let Some(term) = host.primary.state.get().led_term().filter(|_| is_due) {
-                match compare(&host, &view, term).await {
-                    Ok(()) => compared = builds,
-                    Err(error) => {
-                        tracing::info!("the comparison of the states is postponed: {error}")
-                    }
-                }
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        _ = host.primary.state.wait_for(Published::is_ending) => {}
-        _ = upgrade => {}
-        _ = repeat, if interval.is_some() => {}
-    }
-}
-
-async fn compare<A: Application>(
-    host: &HostCore,
-    view: &View<A>,
-    term: Term,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let proposer = || Proposer::new(host, view, Some(term), host.settings.write_timeout);
-    let capture = proposer().current_gate().await?.capture(host.request_id())?;
-    proposer().propose(capture).await?;
-    // The second entry waits for the hash. Give the followers twice the time that it takes here.
-    let (started, local, nonce) = (clock::now(), view.clone(), host.request_id());
-    let entry =
-        env::blocking(move || local.comparison(nonce)).await.map_err(|error| error.to_string())?;
-    env::sleep(Duration::from_micros(clock::now().saturating_sub(started))).await;
-    proposer().propose(entry.ok_or("an upgrade is in progress")?).await?;
-    Ok(())
 }

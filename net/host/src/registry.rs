@@ -1,5 +1,6 @@
 //! What the host needs from the state machine of group 0 to run additional groups and to change members.
 
+use crate::question::{Answer, Question};
 use bytes::Bytes;
 use holdfast_consensus::{MemberId, Membership};
 use std::pin::Pin;
@@ -64,6 +65,11 @@ pub trait Registry: Send + Sync + 'static {
 
     /// Why this build cannot apply the entry at which it stopped.
     fn unsupported(&self) -> Option<String> {
+        None
+    }
+
+    /// Answers a member's question about the application, if there is one.
+    fn answer(&self, _question: Question) -> Option<Answer> {
         None
     }
 

@@ -5,7 +5,7 @@ use super::erased::{self, AnyHarness};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_durable::application::{Application, RequestId};
-use holdfast_durable::internal::{self, Announcement, Gate, decode_command, encode_named};
+use holdfast_durable::internal::{self, Announcement, Gate, Reading, decode_command, encode_named};
 use holdfast_durable::{Durable, View, decode_reply};
 use holdfast_log::MemDisk;
 use std::fmt::Debug;
@@ -73,10 +73,14 @@ pub(super) trait Release: AnyHarness {
     fn is_compared(&self) -> bool;
     /// The entry that records the initial state.
     fn initial(&self, nonce: u128) -> Bytes;
-    /// Takes the command from an entry of any version. Returns `None` if this version lacks it.
+    /// Its answer to the question whether it reads an entry.
+    fn reads(&self, entry: &[u8]) -> Result<(), String>;
+    /// Takes the command from an entry of any version. Returns `None` if this version lacks it. `other` is the other
+    /// version, if a member runs it.
     fn propose(
         &self,
         known: Knowledge,
+        other: Option<&dyn Release>,
         entry: &[u8],
         id: Option<RequestId>,
         nonce: u128,
@@ -101,9 +105,14 @@ where
         internal::start::<A>(nonce).unwrap_or_else(|e| panic!("cannot encode the state: {e}"))
     }
 
+    fn reads(&self, entry: &[u8]) -> Result<(), String> {
+        internal::check_entry::<A>(entry)
+    }
+
     fn propose(
         &self,
         (view, members): Knowledge,
+        other: Option<&dyn Release>,
         entry: &[u8],
         id: Option<RequestId>,
         nonce: u128,
@@ -112,7 +121,17 @@ where
         // A run with one version has no announcements, and may have no record of its types either.
         let entry = match members.is_empty() {
             true => encode_named::<A>(&command, id, nonce).ok(),
-            false => Gate::<A>::new(view.typed(), members).command(&command, id, nonce).ok(),
+            false => {
+                let gate = Gate::<A>::new(view.typed(), members);
+                gate.command(&command, id, nonce).ok().filter(|entry| {
+                    let reading = other
+                        .map_or(Reading::Absent, |other| Reading::Answered(other.reads(entry)));
+                    let is_read = |build: &Vec<usize>| {
+                        gate.check_reading(build[0], entry, reading.clone()).is_ok()
+                    };
+                    gate.other_builds().iter().all(is_read)
+                })
+            }
         };
         Some(Proposal { entry, once: id.map(|id| (id, A::RETRY_WINDOW)) })
     }

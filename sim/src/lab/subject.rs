@@ -134,6 +134,18 @@ impl Embedded {
         (self.oracle_of(node).reference.machine.view(), members.unwrap_or_default())
     }
 
+    /// The version that this node does not run, if a running member can be asked for it.
+    fn other_release(&self, node: usize, nodes: &[NodeOf<Self>]) -> Option<&dyn Release> {
+        let upgrade = self.upgrade.as_ref()?;
+        let is_old = |node| upgrade.old_processes.contains(&node);
+        let is_running =
+            |at: &NodeOf<Self>| at.process().is_some() && upgrade.members.contains_key(&at.member);
+        let (other, _) = (0..)
+            .zip(nodes)
+            .find(|(other, at)| is_old(*other) != is_old(node) && is_running(at))?;
+        self.release_of(other).map(|release| &**release)
+    }
+
     fn perform(&self, node: usize, member: MemberId, duty: Duty, nonce: u128) -> Option<Bytes> {
         self.release_of(node)?.perform(self.knowledge(node, member), duty, nonce)
     }
@@ -233,7 +245,7 @@ impl Embedded {
     /// command, or its version gate rejects it.
     fn encode(
         &mut self,
-        (node, at): (usize, &NodeOf<Self>),
+        (node, nodes): (usize, &[NodeOf<Self>]),
         command: Rc<dyn Command>,
         id: Option<RequestId>,
         nonce: u128,
@@ -243,7 +255,9 @@ impl Embedded {
         if let Some(release) = self.release_of(node) {
             // An id must not push a command over the limit.
             let id = id.filter(|_| plain.len() + 64 <= LARGEST_COMMAND);
-            let proposal = release.propose(self.knowledge(node, at.member), &plain, id, nonce)?;
+            let known = self.knowledge(node, nodes[node].member);
+            let proposal =
+                release.propose(known, self.other_release(node, nodes), &plain, id, nonce)?;
             self.oracle.transcript.counts.held_back += u64::from(proposal.entry.is_none());
             (entry, once) = (proposal.entry?, proposal.once);
         }
@@ -499,7 +513,7 @@ impl Subject for Embedded {
             Operation::Command(typed, id) => {
                 let harness = &subject.specification.harness;
                 unique &= harness.encode(&**typed, nonce) != harness.encode(&**typed, !nonce);
-                subject.encode((node, &world.nodes[node]), Rc::clone(typed), *id, nonce)
+                subject.encode((node, &world.nodes), Rc::clone(typed), *id, nonce)
             }
             Operation::Initial => {
                 let first =

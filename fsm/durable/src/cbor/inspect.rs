@@ -1,6 +1,7 @@
 //! Examines encoded values without their types.
 
-use super::{ARRAY, BYTES, Error, IDENTIFIER, Input, MAP, Result, TAG, TEXT};
+use super::{ARRAY, BREAK, BYTE_LIST, BYTES, Error, FALSE, Head, IDENTIFIER, Input, MAP, NULL};
+use super::{F32, F64, Result, TAG, TEXT, UNSIGNED};
 use crate::hash::mix;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,6 +17,38 @@ pub(crate) fn hash(bytes: &[u8]) -> Result<u64> {
 /// Locates the first difference between a value and a copy with another [`hash`].
 pub(crate) fn difference(original: &[u8], copy: &[u8]) -> Error {
     Input(original).difference(Input(copy)).unwrap_or_else(|malformed| malformed)
+}
+
+/// The value of a field that [`walk`] has reported.
+pub(crate) fn content(field: &[u8]) -> &[u8] {
+    let mut input = Input(field);
+    input.text();
+    input.0
+}
+
+/// True for null, false, zero and an empty string or collection.
+pub(crate) fn is_empty(item: &[u8]) -> bool {
+    let mut input = Input(item);
+    input.accept(TAG, BYTE_LIST);
+    input.head().is_ok_and(|head| match head.major() {
+        UNSIGNED | BYTES | TEXT | ARRAY | MAP => !input.has_next(&mut head.length()),
+        _ => {
+            [NULL, FALSE].contains(&head.first)
+                || [F32, F64].contains(&head.first) && head.argument == 0
+        }
+    })
+}
+
+/// Copies a value with only those elements of its collections that overlap one of the ranges.
+pub(crate) fn select(bytes: &[u8], mut ranges: Vec<Range<usize>>) -> Result<Vec<u8>> {
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|inner, outer| inner.end <= outer.end);
+    let is_wanted = |element: Range<usize>| {
+        let next = ranges.get(ranges.partition_point(|range| range.end <= element.start));
+        next.is_some_and(|range| range.start < element.end)
+    };
+    let mut output = Vec::new();
+    Input(bytes).select(bytes.len(), &is_wanted, &mut output).map(|()| output)
 }
 
 /// A part of an array or a map.
@@ -44,6 +77,43 @@ impl<'a> Input<'a> {
             _ => {}
         }
         Ok(hash)
+    }
+
+    /// Copies the next item of a value of `len` bytes.
+    fn select(
+        &mut self,
+        len: usize,
+        is_wanted: &dyn Fn(Range<usize>) -> bool,
+        output: &mut Vec<u8>,
+    ) -> Result<()> {
+        let head = self.head()?;
+        if !matches!(head.major(), ARRAY | MAP) {
+            head.write(output);
+            return match head.major() {
+                BYTES | TEXT => self.take(head.argument).map(|text| output.extend_from_slice(text)),
+                TAG => self.select(len, is_wanted, output),
+                _ => Ok(()),
+            };
+        }
+        let first = output.len();
+        let mut remaining = head.length();
+        let mut count = 0;
+        while self.has_next(&mut remaining) {
+            let start = len - self.0.len();
+            let copied = output.len();
+            for _ in 0..if head.major() == MAP { 2 } else { 1 } {
+                self.select(len, is_wanted, output)?;
+            }
+            match head.length().is_none() || is_wanted(start..len - self.0.len()) {
+                true => count += 1,
+                false => output.truncate(copied),
+            }
+        }
+        output.extend(head.length().is_none().then_some(BREAK));
+        let head = head.length().map_or(head, |_| Head::new(head.major(), count));
+        head.write(output);
+        output[first..].rotate_right(1 + head.width());
+        Ok(())
     }
 
     fn children(mut self) -> Result<Vec<Element<'a>>> {
@@ -97,8 +167,8 @@ pub(crate) enum Step<'a> {
     Key,
 }
 
-/// Receives the path of a field or a variant, and the range of its name and content.
-type Visit<'v, 'a> = &'v mut dyn FnMut(&[Step<'a>], Range<usize>);
+/// Receives the path of a field or a variant, the range of its name and content, and whether its map has nothing else.
+type Visit<'v, 'a> = &'v mut dyn FnMut(&[Step<'a>], Range<usize>, bool);
 
 /// Visits every field and variant in a value.
 pub(crate) fn walk<'a>(bytes: &'a [u8], visit: Visit<'_, 'a>) -> Result<()> {
@@ -114,9 +184,9 @@ struct Walker<'v, 'a> {
 
 impl<'a> Walker<'_, 'a> {
     /// Reports the last step, which began with `unread` bytes left, and removes it.
-    fn leave(&mut self, unread: usize) {
+    fn leave(&mut self, unread: usize, is_alone: bool) {
         let path = &self.path[self.path.len().saturating_sub(STEPS_MAX)..];
-        (self.visit)(path, self.len - unread..self.len - self.input.0.len());
+        (self.visit)(path, self.len - unread..self.len - self.input.0.len(), is_alone);
         self.path.pop();
     }
 
@@ -130,7 +200,7 @@ impl<'a> Walker<'_, 'a> {
                     self.input.text().ok_or_else(|| Error::new("a name is malformed"))?,
                 );
                 self.path.push(variant);
-                self.leave(unread);
+                self.leave(unread, true);
                 return Ok(Some(variant));
             }
             TAG => _ = self.item()?,
@@ -148,7 +218,7 @@ impl<'a> Walker<'_, 'a> {
             {
                 self.path.push(Step::Field(name));
                 let tag = self.item()?;
-                self.leave(unread);
+                self.leave(unread, position == 0 && self.input.0.starts_with(&[BREAK]));
                 self.path.extend(tag.filter(|_| position == 0));
             } else {
                 self.path.push(Step::Key);

@@ -12,10 +12,13 @@ mod ser;
 
 pub(crate) use de::decode;
 pub(crate) use excerpts::Excerpts;
-pub(crate) use ser::{Encoder, encode, is_name};
+pub(crate) use ser::{Encoder, encode, encode_like_json, encode_within, is_name};
 
 use std::fmt::{self, Display};
 use std::io::{self, Read};
+
+/// The most levels of nesting in a value that is written. Serde recurses, so a deeper one could overflow the stack.
+pub(crate) const DEPTH_MAX: usize = 512;
 
 const UNSIGNED: u8 = 0;
 const NEGATIVE: u8 = 1;
@@ -44,6 +47,9 @@ const SOME: u64 = 122;
 /// A key among the fields of a struct that is data, as in a flattened map. This tag has no meaning to other readers.
 const DATA_KEY: u64 = 55799;
 
+/// An error shows only the start of a longer path.
+const SHOWN_STEPS_MAX: usize = 24;
+
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// A problem, and the path to the part of the value that has it.
@@ -57,7 +63,12 @@ impl Error {
 
     /// Adds the step from the enclosing value.
     pub(crate) fn within(mut self, step: impl Display) -> Self {
-        self.0.0.insert(0, format!("{:.60}", step.to_string().escape_debug().to_string()));
+        let path = &mut self.0.0;
+        path.insert(0, format!("{:.60}", step.to_string().escape_debug().to_string()));
+        if path.len() > SHOWN_STEPS_MAX {
+            path.truncate(SHOWN_STEPS_MAX);
+            path.push("..".to_owned());
+        }
         self
     }
 }

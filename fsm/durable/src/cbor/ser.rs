@@ -20,12 +20,28 @@ pub(crate) struct Encoder<'a> {
     /// The number of `Some` around the next item.
     somes: usize,
     is_byte_list: bool,
+    /// The arrays and maps around the next item.
+    depth: usize,
+    depth_max: Option<usize>,
+    is_like_json: bool,
 }
 
 /// Encodes a value in memory. The standard hash collections are sorted, so equal values have equal bytes.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Encoder<'static>> {
-    let mut encoder = Encoder { bytes: Vec::with_capacity(64), ..Encoder::default() };
+    encode_within(value, usize::MAX)
+}
+
+/// Like [`encode`], for a value whose depth has not been checked yet.
+pub(crate) fn encode_within<T: Serialize>(value: &T, depth_max: usize) -> Result<Encoder<'static>> {
+    let mut encoder =
+        Encoder { bytes: Vec::with_capacity(64), depth_max: Some(depth_max), ..Encoder::default() };
     value.serialize(&mut encoder).map(|()| encoder)
+}
+
+/// Writes `Some(None)` as null and bytes as a list, as JSON does. Some types rely on that.
+pub(crate) fn encode_like_json<T: Serialize>(value: &T) -> Result<Vec<u8>> {
+    let mut encoder = Encoder { is_like_json: true, ..Encoder::default() };
+    value.serialize(&mut encoder).map(|()| encoder.bytes)
 }
 
 impl<'a> Encoder<'a> {
@@ -39,8 +55,10 @@ impl<'a> Encoder<'a> {
     pub(crate) fn stream<T: Serialize>(
         sink: &'a mut dyn Write,
         value: &T,
+        depth_max: usize,
     ) -> io::Result<Result<u64>> {
-        let mut encoder = Self { sink: Some((sink, Ok(()))), ..Self::default() };
+        let mut encoder =
+            Self { sink: Some((sink, Ok(()))), depth_max: Some(depth_max), ..Self::default() };
         let encoded = value.serialize(&mut encoder).and_then(|()| encoder.flush());
         encoder
             .sink
@@ -103,7 +121,29 @@ impl<'a> Encoder<'a> {
     }
 
     fn null(&mut self) -> &mut Self {
-        (0..self.somes).fold(self, |this, _| this.tag(SOME)).put(Head { first: NULL, argument: 0 })
+        let somes = if self.is_like_json { 0 } else { self.somes };
+        (0..somes).fold(self, |this, _| this.tag(SOME)).put(Head { first: NULL, argument: 0 })
+    }
+
+    fn byte_string(&mut self, content: &[u8]) -> &mut Self {
+        if self.is_like_json {
+            self.tag(BYTE_LIST);
+        }
+        self.string(BYTES, content)
+    }
+
+    #[inline]
+    fn nested<T: Serialize + ?Sized>(&mut self, levels: usize, value: &T) -> Result<()> {
+        // A chain of `Some` needs no array or map.
+        if let Some(most) = self.depth_max.filter(|most| self.depth + self.somes + levels > *most) {
+            return Err(Error::new(format_args!(
+                "it is nested more than {most} levels deep; keep such a chain or tree in a `Vec` or a map"
+            )));
+        }
+        self.depth += levels;
+        let written = value.serialize(&mut *self);
+        self.depth -= levels;
+        written
     }
 
     #[inline]
@@ -183,7 +223,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
         serialize_f64(v: f64) => self.put(Head { first: F64, argument: v.to_bits() });
         serialize_char(v: char) => self.typed("char").string(TEXT, v.encode_utf8(&mut [0; 4]));
         serialize_str(v: &str) => self.string(TEXT, v);
-        serialize_bytes(v: &[u8]) => self.string(BYTES, v);
+        serialize_bytes(v: &[u8]) => self.byte_string(v);
         serialize_none() => self.null();
         serialize_unit() => self.typed("()").null();
         serialize_unit_struct(name: &str) => self.typed(name).null();
@@ -204,7 +244,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
         self.typed("Some").somes += 1;
-        value.serialize(self)
+        self.nested(0, value)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Result<()> {
@@ -269,7 +309,7 @@ impl Compound<'_, '_> {
         if is_name::<T>() {
             self.encoder.tag(IDENTIFIER);
         }
-        match value.serialize(&mut *self.encoder) {
+        match self.encoder.nested(1, value) {
             Err(error) => Err(self.variant.iter().fold(error.within(step()), Error::within)),
             Ok(()) if self.encoder.bytes.len() >= BUFFER_BYTES => self.encoder.flush(),
             Ok(()) => Ok(()),
@@ -332,7 +372,7 @@ parts! {
             if self.is_indefinite && !is_name::<T>() {
                 self.encoder.tag(DATA_KEY);
             }
-            key.serialize(&mut *self.encoder)
+            self.encoder.nested(1, key)
         }
 
         fn serialize_entry<K: Serialize + ?Sized, V: Serialize + ?Sized>(&mut self, key: &K, value: &V) -> Result<()> {

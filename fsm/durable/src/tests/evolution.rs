@@ -3,7 +3,7 @@
 use super::compatibility::hex;
 use super::{Machine, apply, transfer};
 use crate::application::{Application, Context};
-use crate::internal::{Announcement, Gate, announced, build};
+use crate::internal::{Announcement, Gate, Reading, announced, build, check_entry};
 use crate::value::{self, Value};
 use crate::{decode_reply, entry};
 use bytes::Bytes;
@@ -132,6 +132,7 @@ fn a_field_can_be_retired_unless_a_pending_migration_reads_it() {
         fn apply(&mut self, _: Command, _: &Context) {}
 
         fn migrate(&mut self, _: &Context) {
+            assert!(RATE != 1 || self.balance == 0, "it fails at the stored value");
             self.cents = RATE * self.balance;
         }
     }
@@ -139,6 +140,7 @@ fn a_field_can_be_retired_unless_a_pending_migration_reads_it() {
     history(&mut old, &runs::<Account>());
     old.checkpoint().unwrap();
     assert!(Machine::<Retired<0>>::open(old.disk().clone()).is_ok());
+    assert!(Machine::<Retired<1>>::open(old.disk().clone()).is_err());
     let error = Machine::<Retired<100>>::open(old.disk().clone()).err().unwrap().to_string();
     assert!(error.contains(r#"no longer writes, among ["balance"]"#), "{error}");
 }
@@ -171,15 +173,15 @@ fn a_number_keeps_its_value_or_is_rejected() {
     assert!(read::<(u8,)>(&(1, 2)).is_err());
 }
 
-fn new<A: Application>() -> Machine<A> {
+pub(super) fn new<A: Application>() -> Machine<A> {
     Machine::open(MemDisk::new()).unwrap()
 }
 
-fn runs<A: Application>() -> Announcement {
+pub(super) fn runs<A: Application>() -> Announcement {
     (build::<A>(), announced::<A>())
 }
 
-fn gate<A: Application>(machine: &Machine<A>, peer: Announcement) -> Gate<A> {
+pub(super) fn gate<A: Application>(machine: &Machine<A>, peer: Announcement) -> Gate<A> {
     Gate::new(&machine.view(), vec![("n1".into(), Some(runs::<A>())), ("n2".into(), Some(peer))])
 }
 
@@ -206,25 +208,23 @@ fn an_old_member_gets_only_what_it_can_keep() {
     apply(&mut later, &history(&mut old, &runs::<Account>())).unwrap();
     let mixed = gate(&later, runs::<Account>());
     assert!(mixed.preparation(0).unwrap().is_none() && mixed.capture(0).is_err());
-    for (command, part) in [
-        (Later::Freeze, "Freeze"),
-        (Later::Deposit { fee: 10, amount: -1 }, "Deposit.amount"),
-        (Later::Deposit { fee: 0, amount: 1 }, "Deposit.fee"),
+    assert_eq!(mixed.other_builds(), [[1]]);
+    for (command, part, is_new_name) in [
+        (Later::Freeze, "`Freeze`", true),
+        (Later::Deposit { fee: 10, amount: -1 }, "`Deposit.amount`", false),
+        (Later::Deposit { fee: 0, amount: 1 }, "`Deposit.fee`", true),
     ] {
-        let error = mixed.command(&command, None, 0).unwrap_err().to_string();
-        assert_eq!(
-            error,
-            format!(
-                "n2 runs a build that lacks this command's `{part}`, or has another type for it; upgrade it"
-            )
-        );
-        assert!(
-            apply(&mut old, &[entry::encode_named::<Limited<0>>(&command, None, 0).unwrap()])
-                .is_err()
-        );
+        let entry = mixed.command(&command, None, 0).unwrap();
+        let answer = Reading::Answered(check_entry::<Account>(&entry));
+        let error = mixed.check_reading(1, &entry, answer).unwrap_err().to_string();
+        assert!(error.starts_with("n2 runs a build that lacks") && error.contains(part), "{error}");
+        assert_eq!(mixed.check_reading(1, &entry, Reading::Absent).is_err(), is_new_name);
+        assert!(apply(&mut old, &[entry]).is_err());
     }
     let usual = [mixed.command(&Later::Deposit { fee: 10, amount: 1 }, None, 0).unwrap()];
-    assert_eq!(apply(&mut old, &usual), apply(&mut later, &usual));
+    assert!(mixed.check_reading(1, &usual[0], Reading::Absent).is_ok());
+    let results = [apply(&mut old, &usual), apply(&mut later, &usual)];
+    assert_eq!(results.map(|result| decode_reply::<Account>(&result.unwrap()[0])), [Ok(6), Ok(6)]);
     assert_eq!(old.applied().digest, later.applied().digest);
     for (limit, is_installed) in [(10, true), (0, false)] {
         later.view().lock_mut().unwrap().app.limit = limit;
@@ -232,6 +232,20 @@ fn an_old_member_gets_only_what_it_can_keep() {
         let snapshot = transfer(&mut later, &mut lagging);
         assert_eq!(lagging.adopt(snapshot).is_ok(), is_installed);
     }
+}
+
+#[test]
+fn a_build_with_other_types_does_not_start_beside_holdfast_0_1_4() {
+    let mut later = new::<Limited<1>>();
+    let mut same = new::<Account>();
+    let log = history(&mut same, &runs::<Account>());
+    apply(&mut later, &log).unwrap();
+    let (build, announced) = runs::<Account>();
+    let released = (build.replace(env!("CARGO_PKG_VERSION"), "0.1.4"), announced);
+    let error = gate(&later, released.clone()).check_start().unwrap_err().to_string();
+    assert!(error.contains("first upgrade Holdfast"), "{error}");
+    assert!(gate(&later, runs::<Account>()).check_start().is_ok());
+    assert!(gate(&same, released).check_start().is_ok());
 }
 
 #[test]

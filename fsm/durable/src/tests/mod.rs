@@ -1,6 +1,7 @@
 //! An application for the tests, and the conformance suite.
 
 mod compatibility;
+mod defaults;
 mod evolution;
 mod faults;
 mod large;

@@ -189,6 +189,63 @@ fn a_type_that_works_only_by_position_keeps_working_but_cannot_change() {
 }
 
 #[test]
+fn a_type_that_relies_on_the_habits_of_json_survives() {
+    fn present<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Option<u8>>, D::Error> {
+        Option::deserialize(input).map(Some)
+    }
+    fn as_number<S: serde::Serializer>(
+        map: &BTreeMap<String, u8>,
+        output: S,
+    ) -> Result<S::Ok, S::Error> {
+        output.collect_map(map.iter().map(|(key, value)| (key.parse::<u8>().unwrap(), value)))
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Habit {
+        Text(String),
+        Binary(bytes::Bytes),
+        Keys {
+            #[serde(serialize_with = "as_number")]
+            keys: BTreeMap<String, u8>,
+        },
+        Patch {
+            #[serde(
+                default,
+                deserialize_with = "present",
+                skip_serializing_if = "Option::is_none"
+            )]
+            note: Option<Option<u8>>,
+        },
+    }
+    for (habit, encoding) in [
+        (Habit::Binary("text".into()), value::NAMED),
+        (Habit::Patch { note: Some(None) }, value::NAMED),
+        (Habit::Keys { keys: [("7".to_owned(), 1)].into() }, value::JSON),
+    ] {
+        let bytes = value::encode(&habit, false).unwrap();
+        assert_eq!((bytes[0], value::decode::<Habit>(&bytes).unwrap()), (encoding, habit));
+    }
+}
+
+#[test]
+fn nesting_has_a_limit_that_fits_the_stack_of_a_thread() {
+    #[derive(PartialEq, Serialize, Deserialize)]
+    struct Revision {
+        previous: Option<Box<Revision>>,
+    }
+    let chain = |length| {
+        let link = |previous, _| Some(Box::new(Revision { previous }));
+        (0..length).fold(None, link)
+    };
+    let longest = chain(cbor::DEPTH_MAX - 1);
+    let bytes = value::encode(&longest, true).unwrap();
+    assert!(value::decode::<Option<Box<Revision>>>(&bytes).unwrap() == longest);
+    let error = value::encode(&chain(5000), false).unwrap_err().to_string();
+    assert!(error.contains("more than 512 levels deep") && error.len() < 500, "{error}");
+    assert_eq!(crate::hash::named_hash(&chain(5000)), 0);
+}
+
+#[test]
 fn golden_value() {
     let patch = Tagged::Patch { name: Some(None), data: vec![255] };
     let value = (patch, BTreeMap::from([(-500, f32::NAN)]), 1_u128 << 64);

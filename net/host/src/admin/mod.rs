@@ -5,8 +5,10 @@
 //! does for a local request.
 
 mod leader;
+mod questions;
 mod wire;
 
+pub(crate) use questions::ask;
 pub use wire::{AdminError, Operation};
 
 use crate::clock;
@@ -29,6 +31,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(20);
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// The limit of forwarded requests that a leader serves concurrently.
 const SERVED_MAX: usize = 64;
+/// The same for questions. During an upgrade, every command of another build is one.
+const ANSWERED_MAX: usize = 1024;
 
 /// Sends the requests of this host and serves those of its peers.
 #[derive(Clone)]
@@ -45,6 +49,7 @@ impl Admin {
         let admin = Self { host: Arc::clone(host), responses: responses.clone() };
         let (weak, runtime) = (Arc::downgrade(host), Runtime::current());
         let permits = Arc::new(Semaphore::new(SERVED_MAX));
+        let answering = Arc::new(Semaphore::new(ANSWERED_MAX));
         host.peers.on_admin(move |from, payload| {
             let Some(host) = weak.upgrade() else { return };
             match codec::decode("administrative message", payload) {
@@ -66,6 +71,17 @@ impl Admin {
                         tracing::debug!("the caller of a forwarded request has left");
                     }
                 }
+                Ok(Payload::Question(id, question)) => {
+                    let Ok(permit) = Arc::clone(&answering).try_acquire_owned() else {
+                        return host.metrics.dropped(Dropped::CallsFull.label());
+                    };
+                    let _entered = runtime.enter();
+                    env::spawn(async move {
+                        questions::answer(host, from, id, question).await;
+                        drop(permit);
+                    });
+                }
+                Ok(Payload::Answer(id, answer)) => host.questions.deliver(from, id, answer),
                 Err(_) => host.metrics.peer_rejected(labels::Rejected::Frame.label()),
             }
         });

@@ -1,5 +1,6 @@
-//! The payload of an administrative message. Variants may only be appended, together with a higher capability.
+//! The payload of an administrative message. Variants may only be appended, and sent only to a member that knows them.
 
+use crate::question::{Answer, Question};
 use holdfast_consensus::{Index, Term};
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +56,8 @@ pub(super) type Response = Result<Done, AdminError>;
 pub(super) enum Payload {
     Request(u64, Request),
     Response(u64, Response),
+    Question(u64, Question),
+    Answer(u64, Answer),
 }
 
 #[cfg(test)]
@@ -79,6 +82,14 @@ mod tests {
             (
                 response(Err(AdminError::TooOld(6))),
                 "01000000 0900000000000000 01000000 02000000 0600",
+            ),
+            (
+                Payload::Question(9, Question::Reads("a".into())),
+                "02000000 0900000000000000 00000000 010000000000000061",
+            ),
+            (
+                Payload::Answer(9, Answer::Trial(Some(Ok(7)))),
+                "03000000 0900000000000000 01000000 01 00000000 0700000000000000",
             ),
         ] {
             let bytes = codec::encode("payload", &payload).expect("a small value");

@@ -10,6 +10,9 @@ use holdfast_consensus::capabilities::admin_message;
 use holdfast_consensus::message::SendLane;
 use std::sync::PoisonError;
 
+/// A larger message must not delay heartbeats.
+const URGENT_BYTES_MAX: usize = 4096;
+
 /// Receives the sender and the payload of a message. It must not block.
 pub(super) type Handler = Box<dyn Fn(MemberId, &[u8]) + Send + Sync>;
 
@@ -51,7 +54,8 @@ impl Peers {
     #[doc(hidden)]
     #[must_use]
     pub fn send_admin(&self, to: MemberId, payload: &[u8]) -> bool {
-        self.send(to, admin_message(payload), SendLane::Urgent).is_ok()
+        let lane = if payload.len() > URGENT_BYTES_MAX { SendLane::Bulk } else { SendLane::Urgent };
+        self.send(to, admin_message(payload), lane).is_ok()
     }
 }
 

@@ -35,7 +35,14 @@ pub fn export<A: Application>(
         file.sync()?;
         disk.rename(&temporary, name).map(|()| last)
     };
-    let last = write().inspect_err(|_| {
+    // A large state that fails its verification is then written in memory, where it has other encodings.
+    let written = match write() {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            file.set_len(0).and_then(|()| write())
+        }
+        written => written,
+    };
+    let last = written.inspect_err(|_| {
         if let Err(error) = disk.unlink(&temporary) {
             tracing::warn!("cannot remove an incomplete backup: {error}");
         }

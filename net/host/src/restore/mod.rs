@@ -19,7 +19,7 @@ use crate::config::wrong;
 use crate::error::HostError;
 use files::{RECOVERY, exists, lock, seed};
 use holdfast_consensus::{ClusterId, Membership, Recovered};
-use holdfast_durable::internal::Backup;
+use holdfast_durable::internal::{Advised, Backup};
 use holdfast_log::startup::Directory;
 use holdfast_log::{DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole};
 use std::io;
@@ -31,16 +31,17 @@ const INCOMPLETE: &str = "restore.incomplete";
 /// A backup that is read only if the directory is empty.
 pub(crate) struct BackupFile {
     pub(crate) path: PathBuf,
-    pub(crate) load: fn(&[u8]) -> Result<Backup, String>,
+    pub(crate) load: fn(&[u8]) -> Result<Backup, Advised<String>>,
 }
 
 impl BackupFile {
-    pub(crate) fn read(&self) -> Result<Backup, HostError> {
+    pub(crate) fn read(&self) -> Result<Backup, Advised<HostError>> {
         let bytes = holdfast_env::read_file(&self.path, u64::MAX).map_err(|error| {
             format!("cannot be read: {error}; correct the path, or remove the setting to join an existing cluster")
         });
-        let backup = bytes.and_then(|bytes| (self.load)(&bytes));
-        Ok(backup.map_err(|why| wrong("restore_from", format!("{} {why}", self.path.display())))?)
+        let backup = bytes.map_err(Advised::from).and_then(|bytes| (self.load)(&bytes));
+        let invalid = |why| wrong("restore_from", format!("{} {why}", self.path.display())).into();
+        backup.map_err(|advised| advised.map(invalid))
     }
 }
 

@@ -9,7 +9,7 @@ use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
 use holdfast_durable::Durable;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Backup, HAS_GROUPS, check_log};
+use holdfast_durable::internal::{Advised, Backup, HAS_GROUPS, check_log};
 use holdfast_log::restore::{install_snapshot, replay};
 use holdfast_log::{DataDir, Disk, HomeOptions, Overlay, RealDisk, inspect, whole};
 use std::error::Error;
@@ -25,21 +25,26 @@ type LastState<A> = Durable<A, Overlay<RealDisk>>;
 fn last_state<A: Application>(
     disk: &RealDisk,
     options: &HomeOptions,
-) -> Result<(LastState<A>, Source), HostError> {
-    if inspect::identity(disk)?.is_none() {
-        return Err(rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")));
+) -> Result<(LastState<A>, Source), Advised<HostError>> {
+    if inspect::identity(disk).map_err(HostError::from)?.is_none() {
+        return Err(
+            rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")).into()
+        );
     }
     let overlay = preview(disk).map_err(failed(disk))?;
-    let (_, identity, log) = DataDir::open(overlay.clone(), options)?.into_parts();
+    let (_, identity, log) =
+        DataDir::open(overlay.clone(), options).map_err(HostError::from)?.into_parts();
+    let mut advice = None;
     let apply_log = || -> Result<_, Box<dyn Error>> {
         let recovered = log.recovered();
         if let Some(why) = &recovered.held {
             return Err(format!("its member is fenced: {why}").into());
         }
-        let mut state = LastState::<A>::open(overlay)?;
+        let mut state =
+            LastState::<A>::open_advised(overlay).inspect_err(|error| advice = error.advice)?;
         recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
         let mut last = recovered.last.index;
-        check_log(&state.view(), &log)?;
+        check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
         // The snapshot is preferred even if the log still has its entries, which may be in an older encoding.
         if let Some(snapshot) =
             recovered.snapshot.as_ref().filter(|it| it.last.index > state.applied().last.index)
@@ -61,10 +66,12 @@ fn last_state<A: Application>(
         }
         Ok(state)
     };
-    let state = apply_log()
-        .map_err(|why| rejected(disk, format!("cannot be recovered ({why}); {USE_ANOTHER}")))?;
+    let state = apply_log().map_err(|why| Advised {
+        error: rejected(disk, format!("cannot be recovered ({why}); {USE_ANOTHER}")),
+        advice,
+    })?;
     if state.view().group_changes() > 0 {
-        return Err(rejected(disk, HAS_GROUPS));
+        return Err(rejected(disk, HAS_GROUPS).into());
     }
     Ok((state, Source { cluster: identity.cluster, epoch: identity.epoch }))
 }
@@ -73,7 +80,7 @@ fn last_state<A: Application>(
 pub fn last_entry<A: Application>(
     disk: &RealDisk,
     options: &HomeOptions,
-) -> Result<LogId, HostError> {
+) -> Result<LogId, Advised<HostError>> {
     let _lock = lock(disk)?;
     match exists(disk, RECOVERY).map_err(failed(disk))? {
         true => Ok(saved_state::<A>(disk)?.last),
@@ -87,7 +94,7 @@ pub fn recover<A: Application>(
     options: &HomeOptions,
     epoch: u64,
     now_ms: u64,
-) -> Result<LogId, HostError> {
+) -> Result<LogId, Advised<HostError>> {
     sequence::run(
         disk,
         Steps::<A> { options, epoch, now_ms, last: LogId::default(), app: PhantomData },
@@ -107,9 +114,9 @@ impl<A: Application> Recovery for Steps<'_, A> {
     type Record = Source;
     type Image = Backup;
     type Outcome = LogId;
-    type Error = HostError;
+    type Error = Advised<HostError>;
 
-    fn save(&mut self, disk: &RealDisk) -> Result<Source, HostError> {
+    fn save(&mut self, disk: &RealDisk) -> Result<Source, Self::Error> {
         let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
         let write = || disk.replace_private(IMAGE, &state.view().image()?);
         write().map_err(&failed)?;
@@ -118,7 +125,7 @@ impl<A: Application> Recovery for Steps<'_, A> {
         Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
     }
 
-    fn open(disk: &RealDisk, _: &Source) -> Result<Option<Backup>, HostError> {
+    fn open(disk: &RealDisk, _: &Source) -> Result<Option<Backup>, Self::Error> {
         saved_state::<A>(disk).map(Some)
     }
 
@@ -127,11 +134,11 @@ impl<A: Application> Recovery for Steps<'_, A> {
         disk: &RealDisk,
         source: &Source,
         image: Backup,
-    ) -> Result<(), HostError> {
-        let mut home = DataDir::open(disk.clone(), self.options)?;
+    ) -> Result<(), Self::Error> {
+        let mut home = DataDir::open(disk.clone(), self.options).map_err(HostError::from)?;
         let alone = Membership::of_voters([(home.identity().member, self.options.name.clone())]);
         self.last = image.last;
-        seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)
+        Ok(seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)?)
     }
 
     /// The first start uses the record to tell old members from other recovered ones.
@@ -142,8 +149,8 @@ impl<A: Application> Recovery for Steps<'_, A> {
     }
 }
 
-fn saved_state<A: Application>(disk: &RealDisk) -> Result<Backup, HostError> {
+fn saved_state<A: Application>(disk: &RealDisk) -> Result<Backup, Advised<HostError>> {
     let image = whole::read(disk, IMAGE, u64::MAX).map_err(failed(disk))?;
-    Backup::load::<A>(&image.unwrap_or_default())
-        .map_err(|why| rejected(disk, format!("has an unfinished recovery, but {IMAGE} {why}")))
+    let unfinished = |why| rejected(disk, format!("has an unfinished recovery, but {IMAGE} {why}"));
+    Backup::load::<A>(&image.unwrap_or_default()).map_err(|advised| advised.map(unfinished))
 }

@@ -199,7 +199,7 @@ fn additional_groups_are_rejected() {
     for error in [
         export(&view, &real(&disk), "backup", 1).unwrap_err().to_string(),
         recover::<List>(&real(&disk), &options(7), 70, 0).unwrap_err().to_string(),
-        Backup::load::<List>(&bytes).err().unwrap(),
+        Backup::load::<List>(&bytes).err().unwrap().error,
     ] {
         assert!(error.contains("additional Raft groups"), "{error}");
     }
