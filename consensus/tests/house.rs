@@ -113,7 +113,7 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "durable",
         ],
     ),
-    ("fuzz", &["consensus", "log", "fsm", "client", "server"]),
+    ("fuzz", &["consensus", "log", "durable", "fsm", "client", "server"]),
 ];
 /// The crates that the tests of a `net` crate may also depend on, to run in virtual time.
 const SIMULATORS: [&str; 2] = ["sim", "sim-node"];

@@ -9,6 +9,7 @@ pub mod header;
 pub mod image;
 pub mod record;
 pub mod recovery;
+pub mod value;
 
 // Instrumented code needs the fuzzer's runtime, even in a test.
 #[cfg(fuzzing)]

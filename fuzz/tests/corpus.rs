@@ -66,6 +66,11 @@ fn commands_corpus_passes() {
 }
 
 #[test]
+fn value_corpus_passes() {
+    replay("value", holdfast_fuzz::value::seeds(), holdfast_fuzz::value::check);
+}
+
+#[test]
 fn command_seeds_cover_every_entry_type() {
     use holdfast_fsm::command::{Envelope, kind};
     let mut missing = [&kind::KNOWN[..], &kind::LATER, kind::ADDED].concat();
