@@ -72,7 +72,9 @@ fn budget_beside_set_aside(world: &World, machine: &Machine) -> Result<u64, Stri
     let set_aside = size_of(&["before-recovery-"]);
     let own = set_aside + size_of(&["log/", "snap/", "store/", "groups/"]);
     let measured = disk.available().map(|available| own + available);
-    let exact = world.setup.disks.setting(machine.number).into_iter().chain(measured).min();
+    // After a power loss, a simulated disk can hold more than its capacity.
+    let limits = [world.setup.disks.setting(machine.number), measured, disk.capacity()];
+    let exact = limits.into_iter().flatten().min();
     let is_close = |exact: u64| exact.abs_diff(usage.budget) <= usage.budget / BUDGET_STEP_DIVISOR;
     ensure!(
         exact.is_some_and(is_close) && usage.set_aside >= set_aside,
