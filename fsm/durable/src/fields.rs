@@ -142,7 +142,7 @@ pub(crate) fn check_complete<'a, T: Value>(
         if samples.iter().any(is_ignored) {
             let what = if is_field(&path) { "field" } else { "variant" };
             return Err(Error::new(format_args!(
-                "this build would drop the {what} `{}`; keep it, or name it in `#[serde(alias)]`",
+                "the type would drop the {what} `{}`, because it has no such name or alias",
                 show(&path)
             )));
         }

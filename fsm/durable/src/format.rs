@@ -277,8 +277,8 @@ fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Resu
     for path in unwritten.iter().filter(|_| pending.len() > 1) {
         if fields::is_discarded(&app, item, path)? {
             return Err(cbor::Error::new(format_args!(
-                "this build would discard the field `{}` of version {}; first move the cluster to the version that \
-                 migrates and empties it",
+                "this build would discard the field `{}` of version {}; first upgrade this data with the version \
+                 that migrates and empties it",
                 fields::show(path),
                 pending.start() - 1
             )));

@@ -254,7 +254,9 @@ impl<A: Application> Gate<A> {
             ),
             None => reject(
                 other,
-                format!("runs a build that lacks this command or a part of it ({why}); upgrade it"),
+                format!(
+                    "runs a build that lacks this command or has another form of it ({why}); upgrade it"
+                ),
             ),
         }
     }
