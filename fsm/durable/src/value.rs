@@ -142,12 +142,12 @@ fn read_hashed<T: Value>(bytes: &[u8]) -> Result<T> {
     value.ok_or_else(|| Error::new("it was stored without names, so its type must not change"))
 }
 
-/// [`encode`] for a fuzz target.
+/// Encodes a value, for a fuzz target.
 pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Option<Vec<u8>> {
     encode(value, true).ok()
 }
 
-/// [`decode`] for a fuzz target.
+/// Decodes a value, for a fuzz target.
 #[must_use]
 pub fn decode_value<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     decode(bytes).ok()
