@@ -365,7 +365,7 @@ impl<D: Disk> Space<D> {
 
     /// True if applying has stopped before the end of the oldest segment, so that no snapshot can release it.
     ///
-    /// Invariant: the limit never blocks a commit for good. A new leader commits older entries only by appending one.
+    /// Invariant: the limit never blocks a commit permanently. A new leader must append to commit older entries.
     fn waits_for_commit(&self) -> bool {
         let log = self.log.as_ref().and_then(|(log, _)| log.space()).unwrap_or_default();
         let is_unapplied = |(last, _): &(Index, u64)| self.applied < *last;
