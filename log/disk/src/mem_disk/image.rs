@@ -478,8 +478,10 @@ impl Image {
     pub(super) fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         self.check_alive()?;
         self.check_dir(dir)?;
-        let here = self.names.keys().filter(|path| parent(path) == dir);
-        Ok(here.map(|path| path[path.rfind('/').map_or(0, |s| s + 1)..].to_owned()).collect())
+        let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
+        let below = self.names.range(prefix.clone()..);
+        let below = below.map_while(|(path, _)| path.strip_prefix(&prefix));
+        Ok(below.filter(|name| !name.contains('/')).map(str::to_owned).collect())
     }
 
     fn release(&mut self, ino: Ino) {

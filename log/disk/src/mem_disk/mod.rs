@@ -186,6 +186,15 @@ impl MemDisk {
         files.into_iter().filter_map(own).collect()
     }
 
+    /// The paths of the files. No content is copied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn paths(&self) -> Vec<String> {
+        let image = self.image();
+        let files = image.names.iter().filter(|(_, node)| **node != image::Node::Dir);
+        files.filter_map(|(path, _)| Some(path.strip_prefix(&*self.root)?.to_owned())).collect()
+    }
+
     /// Returns a new disk with only the synced content and names under these directories, as after
     /// the worst power loss. This disk is not modified.
     #[must_use]

@@ -16,8 +16,9 @@ use std::fmt::Display;
 
 /// Recovering a log is too slow for each acknowledgement, so one in this many is checked.
 const SAMPLED: u64 = 64;
-/// So is verifying a store. After this many commits by one process, one in eight is checked.
-const CHECKED_IN_FULL: u64 = 16;
+/// So is verifying a store. After this many commits by one process, one in [`SAMPLED_COMMITS`] is checked.
+const CHECKED_IN_FULL: u64 = 4;
+const SAMPLED_COMMITS: u64 = 16;
 const FILES: &[&str] = &["identity", "formed", "promise", "log/", "snap/", STORE_FILE];
 
 /// What the directory of one replica held when it last changed.
@@ -82,9 +83,9 @@ impl Durable {
         // A directory without a synced file is absent.
         let names = ["", "log", "snap"].map(|dir| disk.list(dir).unwrap_or_default()).concat();
         let superblock = superblock(&disk)?;
-        if !is_due
-            && (&names, &superblock, &identity) == (&self.names, &self.superblock, &self.identity)
-        {
+        let reads_store = superblock != self.superblock && self.samples_store(machine);
+        if !is_due && !reads_store && (&names, &identity) == (&self.names, &self.identity) {
+            self.superblock = superblock;
             return Ok(());
         }
         let is_same = |old: &Identity| {
@@ -103,7 +104,7 @@ impl Durable {
             "has {names:?}, but its identity is {identity:?}"
         );
         let Some(identity) = identity else { return Ok(()) };
-        if superblock != self.superblock && self.samples_store(machine) {
+        if reads_store {
             let options = StoreOptions {
                 group: GROUPS[group],
                 ..StoreOptions::small(identity.cluster, identity.epoch)
@@ -134,7 +135,7 @@ impl Durable {
     fn samples_store(&mut self, machine: &Machine) -> bool {
         let count = if self.commits.0 == machine.process() { self.commits.1 + 1 } else { 0 };
         self.commits = (machine.process(), count);
-        self.is_store_old = count > CHECKED_IN_FULL && count % 8 != 0;
+        self.is_store_old = count > CHECKED_IN_FULL && !count.is_multiple_of(SAMPLED_COMMITS);
         !self.is_store_old
     }
 

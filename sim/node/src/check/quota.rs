@@ -66,7 +66,7 @@ fn budget_beside_set_aside(world: &World, machine: &Machine) -> Result<u64, Stri
         let is_in = |path: &String| {
             folders.iter().any(|folder| path.starts_with(&format!("{DATA_DIR}/{folder}")))
         };
-        let files = disk.files().into_keys().filter(is_in);
+        let files = disk.paths().into_iter().filter(is_in);
         files.filter_map(|path| disk.open(&path, Mode::Read).ok()?.allocated().ok()).sum::<u64>()
     };
     let set_aside = size_of(&["before-recovery-"]);

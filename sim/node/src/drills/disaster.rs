@@ -323,7 +323,7 @@ fn export_folder(folder: &Path) -> Result<((u64, u64), Vec<u8>), String> {
 pub(super) fn move_old_states_away(machine: &Machine) -> bool {
     let disk = machine.disk();
     let prefix = format!("{DATA_DIR}/{SET_ASIDE_PREFIX}");
-    let paths = Vec::from_iter(disk.files().into_keys().filter(|path| path.starts_with(&prefix)));
+    let paths = Vec::from_iter(disk.paths().into_iter().filter(|path| path.starts_with(&prefix)));
     for path in &paths {
         let (folder, _) = path.rsplit_once('/').expect("it has the prefix");
         disk.unlink(path).and_then(|()| disk.sync_dir(folder)).expect("the disk has no fault");

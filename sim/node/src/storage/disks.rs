@@ -53,7 +53,7 @@ impl Disks {
         let may_be_small = !plan.is("embedded") && !plan.is("full-disks") && !plan.is("limits");
         let small = u64::from(may_be_small);
         let limits = [
-            (Limit::None, ("unlimited", if is_flipped { 0 } else { 12 })),
+            (Limit::None, ("unlimited", if is_flipped { 0 } else { 24 })),
             (Limit::Setting, ("setting", 2 * small)),
             (Limit::Volume, ("volume", 2 * small)),
             (Limit::Shared, ("shared", small)),
@@ -152,7 +152,7 @@ fn punch_holes(disk: &MemDisk) -> io::Result<()> {
 /// Logs what takes the space of a disk, which helps to explain a violation.
 pub(crate) fn log_files(machine: &Machine) {
     let disk = machine.disk();
-    for path in disk.files().into_keys() {
+    for path in disk.paths() {
         let bytes = disk.open(&path, Mode::Read).and_then(|file| file.allocated());
         tracing::debug!("{}: {path} takes {bytes:?} bytes", machine.name);
     }

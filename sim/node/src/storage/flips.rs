@@ -47,7 +47,7 @@ pub(crate) async fn run(world: &Rc<World>, machine: &Machine, slot: Slot) -> Res
     if machine.process() != process {
         return Err(format!("it has stopped: {:?}", machine.last_error.borrow()).into());
     }
-    if victim.directory()?.files().keys().any(|it| it.starts_with("store/stale-")) {
+    if victim.directory()?.paths().iter().any(|it| it.starts_with("store/stale-")) {
         world.mark("rebuilt-while-running");
     }
     // The repair is durable, and a start finds the bits that a cache has hidden.

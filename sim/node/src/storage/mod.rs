@@ -105,7 +105,7 @@ impl Victim<'_> {
         let is_tainted = || {
             slot.kind == "diverged-store"
                 && machine.synced(self.group, &["snap/"]).is_ok_and(|it| {
-                    it.files().keys().any(|it| it.ends_with(".snap") && !before.contains_key(it))
+                    it.paths().iter().any(|it| it.ends_with(".snap") && !before.contains_key(it))
                 })
         };
         let is_lost = || {
