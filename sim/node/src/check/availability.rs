@@ -88,10 +88,18 @@ pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result
         || error.message.contains("group ")
         || has_streams && !is_late;
     let is_transferring = world.intents.borrow().heirs.values().any(|until| *until >= since);
+    // A store on a scaled-down disk that is nearly full paces its entries, so a call may wait behind them.
+    let is_paced = is_late
+        && world.setup.disks.percent > 0
+        && world.machines[machine].applied() < truth.groups[0].committed.index.0;
     let works =
         truth.works(0, machine, since) && (!needs_streams || truth.works(1, machine, since));
     ensure!(
-        is_hasty || !works || is_transferring || has_other_reason(request, &truth, sent, error),
+        is_hasty
+            || is_paced
+            || !works
+            || is_transferring
+            || has_other_reason(request, &truth, sent, error),
         "{name} has had a working quorum since {:?}, but a call from {sent} with a timeout of {} ms fails: {error:?}",
         truth.groups.each_ref().map(|it| it.replicas[machine].works_since),
         request.timeout_ms

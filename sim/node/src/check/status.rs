@@ -109,6 +109,11 @@ impl Reported {
                 ensure!(is_outdated == Some(peer.outdated_until.get() > 0), "reports {level:?}");
                 self.met.insert(key);
             }
+            // A node ignores the builds in a directory that was copied.
+            let is_original = machine.generation.get() == 0;
+            if is_original && !self.met.contains(&key) && has_stored_build(machine, id) {
+                self.met.insert(key);
+            }
             let may_forget = machine.excused_until.get() > 0 || !self.met.contains(&key);
             ensure!(newest.is_some() || may_forget, "has forgotten the build of {}", peer.name);
         }
@@ -161,6 +166,13 @@ impl Reported {
             Err(format!("reports {what}; it works since {:?}: {status:?}", replica.works_since))
         })
     }
+}
+
+/// True if the build of a member would survive a power loss on this machine.
+fn has_stored_build(machine: &Machine, member: MemberId) -> bool {
+    let file = machine.synced(0, &["peers"]).ok().and_then(|disk| disk.files().remove("peers"));
+    let line = format!("member {} knows type", member.0);
+    file.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(&line))
 }
 
 /// The term that it leads.

@@ -125,7 +125,7 @@ impl Call for Lease {
         let node = if node == NODES[1] && is_silent { NODES[0] } else { node };
         let state = |index, node: &str| {
             let at = At::start(request, log).at(index);
-            at.version(LEASE, node).map(|fence| (fence, named(at, node)))
+            at.version(RECORD, node).map(|_| (at.version(LEASE, node), named(at, node)))
         };
         let changed =
             NODES.iter().find(|it| state(request.applied, it) != state(request.floor, it));

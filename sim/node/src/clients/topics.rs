@@ -46,6 +46,7 @@ pub(crate) const NAMES: &[&str] = &["data-1", "data-2", "empty"];
 const SCHEMAS: [&str; 3] = [r#"{"type":"integer"}"#, r#"{"type":"number"}"#, "true"];
 const USERS: &str = "access/users/";
 const INCOMPATIBLE: &str = "incompatible_schema";
+const PARTITIONS_MAX: u32 = 4;
 const DAY_MS: u64 = 86_400_000;
 
 pub(super) const FAMILY: Family = Family::of::<Write>(55 * MILLISECOND);
@@ -112,7 +113,7 @@ impl Call for Write {
         write.change.partitions = write.change.partitions.map(|count| match count {
             100_001.. => count,
             _ if is_free => slot.pick("partitions", &[count, 1_001, 99_999, 100_000, 100_000]),
-            _ => count.min(4),
+            _ => count.min(PARTITIONS_MAX),
         });
         // Otherwise few calls would meet all of their conditions.
         if slot.is_plain || slot.one_in("unconditional", 3) {
@@ -270,6 +271,9 @@ impl Write {
         let AlterTopic { name, mut incarnation, version, mut change } = draw.alteration(name);
         if slot.one_in("no details", 3) {
             change = TopicChange { retention_ms: change.retention_ms, ..TopicChange::default() };
+        }
+        if slot.one_in("only grows", 4) {
+            change = TopicChange { partitions: Some(PARTITIONS_MAX), ..TopicChange::default() };
         }
         if method == Method::CreateTopic {
             change.partitions = Some(draw.partitions(2));

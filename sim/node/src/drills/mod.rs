@@ -83,8 +83,9 @@ pub(crate) async fn under_load(world: &Rc<World>) {
         return;
     }
     let slot = draw(world, 0);
-    sleep(world.setup.duration.saturating_sub(world.now()) / 8 * slot.pick("start", &[1, 2, 4]))
-        .await;
+    // A wiped member waits for two seconds, and must still be replaced under load.
+    let eighths: &[u64] = if world.setup.plan.is("wiped-founder") { &[1] } else { &[1, 2, 4] };
+    sleep(world.setup.duration.saturating_sub(world.now()) / 8 * slot.pick("start", eighths)).await;
     let _operator = world.operator.lock().await;
     if !voters(world).is_empty() {
         Drill::new(world, slot).await.cause().await;

@@ -9,10 +9,13 @@ use crate::focus::Feature;
 use crate::slots::Slot;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
-use holdfast_consensus::{MemberId, Membership};
+use holdfast_consensus::{MemberId, Membership, Micros};
 use holdfast_host::MembershipRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+
+/// How often the delay of a lagging node is extended.
+const LAG_STEP: Micros = SECOND / 20;
 
 /// Starts a node with an empty directory. With `keeps_data`, the partitions of its predecessor stay.
 pub(crate) fn start_empty(world: &World, machine: &Machine, keeps_data: bool) {
@@ -244,12 +247,20 @@ async fn beside_a_lagging_node(
     let lagging = voters(world).into_iter().find(is_bystander);
     let lagging = lagging.filter(|_| world.is_turbulent() && world.setup.uses(Feature::Brokers));
     let Some(lagging) = lagging else { return change.await };
-    world.machines[lagging].stall("apply", world.setup.duration.min(world.now() + SECOND));
-    change.await;
-    if world.is_turbulent() {
-        let kind = leases::Method::BrokerHeartbeat.name();
-        clients::call(world, Slot::plain(world, kind).at(lagging)).await;
-    }
+    let voters = || world.ledger.borrow().metadata.members().voters;
+    let before = voters();
+    let lag = async {
+        while world.is_turbulent() && voters() == before {
+            let until = world.setup.duration.min(world.now() + 2 * LAG_STEP);
+            world.machines[lagging].stall("apply", until);
+            sleep(LAG_STEP).await;
+        }
+        if world.is_turbulent() {
+            let kind = leases::Method::BrokerHeartbeat.name();
+            clients::call(world, Slot::plain(world, kind).at(lagging)).await;
+        }
+    };
+    tokio::join!(change, lag);
 }
 
 /// Destroys a voter's state, and replaces it with an empty node of the same name.
