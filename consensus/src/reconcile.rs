@@ -4,7 +4,7 @@
 //! state machine for it. It must run before a snapshot becomes the log's base, which would hide
 //! lost entries. The check is a pure, total function based on three facts:
 //!
-//! - A state machine applies only committed entries and checkpoints only entries that are durable
+//! - A state machine applies only committed entries and stores only entries that are durable
 //!   in its log. A state that is ahead of its log therefore means that the log lost its end, and
 //!   the member may have forgotten votes or acknowledgements.
 //! - Two entries with the same index and different terms belong to different histories (log

@@ -252,6 +252,13 @@ pub trait StateMachine: Send + 'static {
         entries: &Entries,
         replies: &mut Vec<(Index, Bytes)>,
     ) -> Result<Applied, StoreFault>;
+    /// True if nothing that [`Self::apply`] does can survive a crash before the next checkpoint. The
+    /// driver may then apply a committed entry before the local log holds it, which hides a slow
+    /// disk. By default it waits for the log, so `apply` may commit to a database.
+    fn applies_in_memory(view: &Self::View) -> bool {
+        let _ = view;
+        false
+    }
     /// Makes all effects durable: afterwards `durable == last`. The driver calls it only when the
     /// log's durable watermark covers `last`.
     ///

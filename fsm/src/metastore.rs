@@ -482,6 +482,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
         }
     }
 
+    fn applies_in_memory(_: &Self::View) -> bool {
+        true
+    }
+
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
         while self.durable != self.header.last {
             self.run_checkpoint(true)?;

@@ -21,6 +21,7 @@ pub fn state_machine<F: MachineFactory>(factory: &mut F) -> Verdict {
     run_case("unknown type", || unknown_type(factory))?;
     run_case("determinism", || determinism(factory))?;
     run_case("checkpoint", || checkpoint(factory))?;
+    run_case("crash after apply", || crash_after_apply(factory))?;
     run_case("pin", || pin(factory))?;
     run_case("install", || install(factory))?;
     run_case("install of an older snapshot", || install_older(factory))?;
@@ -192,7 +193,10 @@ fn checkpoint<F: MachineFactory>(factory: &mut F) -> Verdict {
     let early = applied;
     apply_in_batches(&mut machine, &all, 60)?;
     let full = machine.applied();
-    ensure_eq!(full.durable, early.last, "an apply alone makes nothing durable");
+    if F::Machine::applies_in_memory(&machine.view()) {
+        ensure_eq!(full.durable, early.last, "an apply alone makes nothing durable");
+    }
+    ensure!((early.last..=full.last).contains(&full.durable), "an apply keeps what is durable");
     let check_recovery = |machine: &mut F::Machine, how: &str| {
         let found: Applied = machine.applied();
         ensure!(found.last >= early.last, "checkpointed entries survive {how}");
@@ -206,6 +210,27 @@ fn checkpoint<F: MachineFactory>(factory: &mut F) -> Verdict {
     check_recovery(&mut machine, "a reopen")?;
     let mut machine = factory.crash(machine)?;
     check_recovery(&mut machine, "a crash")
+}
+
+/// A machine may commit in `apply`, unless it tells the driver that it does not.
+fn crash_after_apply<F: MachineFactory>(factory: &mut F) -> Verdict {
+    let all = entries(factory, 20);
+    let mut machine = factory.create()?;
+    apply_in_batches(&mut machine, &all.take(10), 10)?;
+    context("checkpoint", machine.checkpoint())?;
+    apply_in_batches(&mut machine, &all, 3)?;
+    let before = machine.applied();
+    let machine = factory.crash(machine)?;
+    let found = machine.applied();
+    ensure!(found.last >= before.durable, "entries that were reported as durable survive a crash");
+    ensure!(
+        found.last == before.durable || !F::Machine::applies_in_memory(&machine.view()),
+        "`applies_in_memory` is true, but entries after the checkpoint have survived a crash"
+    );
+    let mut reference = factory.create()?;
+    apply_in_batches(&mut reference, &entries(factory, found.last.index.0), 20)?;
+    ensure_eq!(found.digest, reference.applied().digest, "the state belongs to the applied index");
+    Ok(())
 }
 
 fn drain<I: SnapshotSource>(mut image: I) -> Result<Vec<Bytes>, String> {

@@ -331,6 +331,10 @@ impl StateMachine for MemoryMachine {
         Ok(self.progress(&stored))
     }
 
+    fn applies_in_memory(_: &Self::View) -> bool {
+        true
+    }
+
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
         let mut stored = locked(&self.disk.stored);
         self.check(&mut stored)?;

@@ -119,7 +119,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Returns how far to apply. A snapshot can start only while the log holds all applied entries durably, so one that
     /// the size of the log requires must not be postponed by applying ahead of a slow or full disk. The same
     /// holds for a checkpoint that the disk budget requires.
+    ///
+    /// Invariant: a crash never leaves a state machine ahead of its log.
     pub(super) fn apply_bound(&self, commit: Index) -> Index {
+        if !M::applies_in_memory(&self.view) {
+            return commit.min(self.core.durable_last().index);
+        }
         let can_start =
             !self.build.busy && self.now >= self.build.not_before && !self.is_disputed();
         let is_required =

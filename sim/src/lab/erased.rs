@@ -109,6 +109,7 @@ pub(crate) struct Machine(Box<dyn AnyMachine>);
 #[derive(Clone)]
 pub(crate) struct View {
     typed: Arc<dyn Any + Send + Sync>,
+    applies_in_memory: bool,
     wants_checkpoint: fn(&dyn Any) -> bool,
     replay_floor: fn(&dyn Any) -> Index,
 }
@@ -162,7 +163,9 @@ impl<M: StateMachine> AnyMachine for M {
     fn any_view(&self) -> View {
         let wants_checkpoint = |view: &dyn Any| M::wants_checkpoint(restored(view));
         let replay_floor = |view: &dyn Any| M::replay_floor(restored(view));
-        View { typed: Arc::new(self.view()), wants_checkpoint, replay_floor }
+        let view = self.view();
+        let applies_in_memory = M::applies_in_memory(&view);
+        View { typed: Arc::new(view), applies_in_memory, wants_checkpoint, replay_floor }
     }
 
     fn apply_all(
@@ -234,6 +237,10 @@ impl StateMachine for Machine {
 
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
         self.0.upkeep(Upkeep::Checkpoint)
+    }
+
+    fn applies_in_memory(view: &View) -> bool {
+        view.applies_in_memory
     }
 
     fn wants_checkpoint(view: &View) -> bool {

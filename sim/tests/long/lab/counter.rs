@@ -24,11 +24,17 @@ pub(super) struct State {
 pub(super) struct Storage {
     pub(super) save: fn(&MemDisk, &State) -> io::Result<()>,
     pub(super) load: fn(&MemDisk) -> io::Result<State>,
+    /// It saves each batch, as a database does.
+    pub(super) commits_in_apply: bool,
+    /// It lets the driver apply entries that its log does not hold yet.
+    pub(super) applies_in_memory: bool,
 }
 
 pub(super) const CORRECT: Storage = Storage {
     save: |disk, state| replace(disk, "store/state", state),
     load: |disk| read(disk, "store/state"),
+    commits_in_apply: false,
+    applies_in_memory: true,
 };
 
 pub(super) fn simulation(storage: Storage) -> Simulation<Storage> {
@@ -77,12 +83,18 @@ pub(super) struct Counter {
     disk: MemDisk,
     state: State,
     durable: LogId,
-    view: Arc<AtomicU64>,
+    sum: Arc<AtomicU64>,
+}
+
+#[derive(Clone)]
+pub(super) struct View {
+    sum: Arc<AtomicU64>,
+    applies_in_memory: bool,
 }
 
 impl Counter {
     fn publish(&self) -> Applied {
-        self.view.store(self.state.sum, Relaxed);
+        self.sum.store(self.state.sum, Relaxed);
         self.applied()
     }
 
@@ -114,7 +126,7 @@ impl SnapshotSink for Snapshot {
 }
 
 impl StateMachine for Counter {
-    type View = Arc<AtomicU64>;
+    type View = View;
     type Image = Snapshot;
     type Restore = Snapshot;
 
@@ -123,7 +135,11 @@ impl StateMachine for Counter {
     }
 
     fn view(&self) -> Self::View {
-        Arc::clone(&self.view)
+        View { sum: Arc::clone(&self.sum), applies_in_memory: self.storage.applies_in_memory }
+    }
+
+    fn applies_in_memory(view: &View) -> bool {
+        view.applies_in_memory
     }
 
     fn apply(
@@ -145,6 +161,9 @@ impl StateMachine for Counter {
                 Body::Blank => {}
             }
             (applied.last, applied.time) = (entry.id, entry.time);
+        }
+        if self.storage.commits_in_apply {
+            return self.checkpoint();
         }
         Ok(self.publish())
     }
@@ -183,14 +202,14 @@ impl Harness for Storage {
     type State = u64;
 
     fn open(&self, disk: MemDisk) -> Result<Counter, StoreFault> {
-        let (state, durable, view) = Default::default();
-        let mut counter = Counter { storage: *self, disk, state, durable, view };
+        let (state, durable, sum) = Default::default();
+        let mut counter = Counter { storage: *self, disk, state, durable, sum };
         counter.reopen()?;
         Ok(counter)
     }
 
-    fn state(&self, view: &Arc<AtomicU64>) -> Result<u64, StoreFault> {
-        Ok(view.load(Relaxed))
+    fn state(&self, view: &View) -> Result<u64, StoreFault> {
+        Ok(view.sum.load(Relaxed))
     }
 
     fn encode(&self, amount: &u64, _: u128) -> Bytes {
@@ -207,4 +226,13 @@ fn the_correct_counter_passes() {
     let report = simulation(CORRECT).try_run().unwrap_or_else(|failure| panic!("{failure}"));
     assert!(report.commands > 0 && report.reads > 0, "{report}");
     assert!(report.crashes > 0 && report.snapshots > 0, "{report}");
+}
+
+#[test]
+fn a_counter_may_commit_in_apply_unless_it_claims_to_apply_in_memory() {
+    let claims = Storage { commits_in_apply: true, ..CORRECT };
+    let failure =
+        simulation(claims).shrink_runs(0).try_run().expect_err("it gets ahead of its log");
+    assert!(failure.violation.evidence.contains("the store has applied"), "{failure}");
+    simulation(Storage { applies_in_memory: false, ..claims }).run();
 }

@@ -147,6 +147,7 @@ fn a_machine_that_stores_its_applied_index_apart_from_its_data() {
         load: |disk| {
             Ok(State { sum: read(disk, "store/sum")?, applied: read(disk, "store/applied")? })
         },
+        ..CORRECT
     };
     // ANCHOR_END: index
     assert_reported(
