@@ -1,17 +1,23 @@
-//! Backups. Their content is the same as that of a checkpoint file.
+//! Backups. Their content is the same as that of a snapshot.
 
 use crate::advice::Advised;
-use crate::application::Application;
-use crate::format::{LoadError, MAGIC};
+use crate::cursor::Input;
+use crate::format::LoadError;
+use crate::replicated::Replicated;
 use crate::state::State;
 use holdfast_consensus::types::{Index, LogId, Membership, SnapshotMeta};
-use std::io;
+use std::io::{self, Write};
 
 /// Why a state with additional groups is neither backed up, restored nor recovered.
 pub const HAS_GROUPS: &str = "belongs to a cluster with additional Raft groups, whose state would be lost; \
     copy the data of every group through the application instead";
 
-type Snapshot = io::Result<(SnapshotMeta, Vec<u8>)>;
+/// Writes the data of a backup with the metadata of this state.
+pub(crate) type Content<A> = Box<dyn FnOnce(State<A>, &mut dyn Write) -> io::Result<()> + Send>;
+pub(crate) type Loaded<A> = (State<A>, Content<A>);
+
+/// The metadata of a snapshot, and a function that writes its content.
+type Snapshot = (SnapshotMeta, Box<dyn FnOnce(&mut dyn Write) -> io::Result<()>>);
 
 /// A verified backup.
 pub struct Backup {
@@ -23,34 +29,35 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Decodes a backup. An error continues a sentence that starts with the name of the file.
-    pub fn load<A: Application>(bytes: &[u8]) -> Result<Self, Advised<String>> {
-        if !bytes.starts_with(&MAGIC) {
-            let why = "is not a backup of an application; use a file that `Host::backup` wrote";
-            return Err(why.to_owned().into());
-        }
+    /// Verifies a backup. An error continues a sentence that starts with the name of the file.
+    pub fn load<A: Replicated>(file: Box<dyn Input>) -> Result<Self, Advised<String>> {
         let describe = |error: &LoadError| match error {
+            LoadError::Foreign => {
+                "is not a backup of an application; use a file that `Host::backup` wrote".to_owned()
+            }
             LoadError::Corrupt(_) => {
                 format!("{error}; it may be incomplete, so copy it again or use another backup")
             }
             _ => error.to_string(),
         };
-        let mut state = State::<A>::load(bytes).map_err(|error| error.advised(describe))?;
+        let (mut state, content) = A::load_backup(file).map_err(|error| error.advised(describe))?;
         if !state.metadata.groups.is_empty() {
             return Err(HAS_GROUPS.to_owned().into());
         }
         let last = state.metadata.applied;
         let label = format!("{last}-{:032x}", state.metadata.digest);
-        let into_snapshot = Box::new(move |index, membership| {
+        let into_snapshot = Box::new(move |index, membership| -> Snapshot {
             let metadata = &mut state.metadata;
-            (metadata.applied.index, metadata.membership_index) = (index, index);
+            metadata.applied.index = index;
+            metadata.membership_index = index;
             metadata.membership = membership;
-            Ok((state.metadata.snapshot_meta(), state.serialize()?))
+            (metadata.snapshot_meta(), Box::new(move |output| content(state, output)))
         });
         Ok(Self { last, label, into_snapshot })
     }
 
     /// Returns the snapshot with which a cluster of these members starts at `index`. Log time and request ids are kept.
+    #[must_use]
     pub fn into_snapshot(self, index: Index, membership: Membership) -> Snapshot {
         (self.into_snapshot)(index, membership)
     }

@@ -8,8 +8,8 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_disk::{Disk, DiskFile, Mode, atomic_file, is_full, remedy};
 use std::io;
 
-const DIRECTORY: &str = "store";
-const FILE: &str = "store/checkpoint";
+pub(crate) const DIRECTORY: &str = "store";
+pub(crate) const FILE: &str = "store/checkpoint";
 pub(crate) const TEMPORARY: &str = "store/checkpoint.tmp";
 /// Exists if a majority of the voters had another state. It holds the message for the operator.
 const DIVERGED: &str = "store/diverged";
@@ -43,23 +43,30 @@ pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
     }
 }
 
+/// Rejects a directory that [`mark_diverged`] has marked.
+pub(crate) fn check_not_diverged(disk: &impl Disk) -> Result<(), Advised<StoreFault>> {
+    let marker = atomic_file::read(disk, DIVERGED, u64::MAX);
+    let Some(message) = marker.map_err(|error| fault("read", DIVERGED, &error))? else {
+        return Ok(());
+    };
+    let error = StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned());
+    Err(Advised { error, advice: Some(Advice::Replace) })
+}
+
 /// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
 /// the member may turn out to be fenced.
 /// The second value is the size of the file.
 pub(crate) fn load<A: Application>(
     disk: &impl Disk,
 ) -> Result<(State<A>, u64), Advised<StoreFault>> {
+    check_not_diverged(disk)?;
     let read = |path| atomic_file::read(disk, path, u64::MAX).map_err(|e| fault("read", path, &e));
-    if let Some(message) = read(DIVERGED)? {
-        let error = StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned());
-        return Err(Advised { error, advice: Some(Advice::Replace) });
-    }
     let initial = || Ok((State::new(A::default()), 0));
     let Some(bytes) = read(FILE)? else { return initial() };
     // A process that was killed may have renamed the file without syncing the directory.
     disk.sync_dir(DIRECTORY).map_err(|error| fault("sync the directory of", FILE, &error))?;
     let describe = |error: &LoadError| match error {
-        LoadError::Corrupt(_) => format!(
+        LoadError::Foreign | LoadError::Corrupt(_) => format!(
             "{FILE} {error}; move this file out of the directory and restart, and the replica \
              rebuilds its state from the snapshot and the log"
         ),
@@ -96,7 +103,7 @@ pub(crate) fn publish<T>(disk: &impl Disk, synced: io::Result<T>) -> Result<T, S
     })
 }
 
-fn make_directory(disk: &impl Disk) -> io::Result<()> {
+pub(crate) fn make_directory(disk: &impl Disk) -> io::Result<()> {
     disk.make_dir(DIRECTORY)?;
     disk.sync_dir("")
 }

@@ -3,9 +3,10 @@
 //! An entry is a type (`u16`), a nonce (`u128`), both little-endian, and a payload. A result
 //! is a status byte, followed by the reply or by the text of an error.
 
-use crate::application::{Application, RequestId};
+use crate::application::RequestId;
 use crate::encoding::unencodable;
 use crate::hash::{named_hash, state_hash};
+use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::value::{self, HASHED, JSON, NAMED, Value};
 use crate::version::{VERSIONED, entry_type, supported, version_of};
@@ -72,12 +73,12 @@ pub(crate) enum Initial<A> {
 ///
 /// # Errors
 /// [`CodecError::Unencodable`] if the command cannot be encoded, or does not decode to the same value.
-pub fn encode<A: Application>(command: &A::Command, request_id: u128) -> Result<Bytes, CodecError> {
+pub fn encode<A: Protocol>(command: &A::Command, request_id: u128) -> Result<Bytes, CodecError> {
     positional_command::<A>(command, None, request_id)
 }
 
 /// The entry type that a command needs, and its request id.
-fn request<A: Application>(
+fn request<A: Protocol>(
     command: &A::Command,
     id: Option<RequestId>,
 ) -> Result<(u16, Once), CodecError> {
@@ -90,7 +91,7 @@ fn request<A: Application>(
     Ok((entry_type(needs), id.map(|id| (id, window))))
 }
 
-pub(crate) fn positional_command<A: Application>(
+pub(crate) fn positional_command<A: Protocol>(
     command: &A::Command,
     id: Option<RequestId>,
     nonce: u128,
@@ -111,7 +112,7 @@ fn named(kind: u16, nonce: u128, needs: u16, record: &impl Serialize) -> Vec<u8>
 }
 
 /// Returns the entry, and the offset of the command in it.
-pub(crate) fn named_command<A: Application>(
+pub(crate) fn named_command<A: Protocol>(
     command: &A::Command,
     id: Option<RequestId>,
     summary: &Summary,
@@ -136,7 +137,7 @@ pub(crate) fn named_value(entry: &[u8]) -> Option<&[u8]> {
 }
 
 /// Like [`encode`], with names, and regardless of any cluster.
-pub fn encode_named<A: Application>(
+pub fn encode_named<A: Protocol>(
     command: &A::Command,
     id: Option<RequestId>,
     nonce: u128,
@@ -146,7 +147,7 @@ pub fn encode_named<A: Application>(
 
 /// An entry that records this build's types, and `A::default()` as the initial state. It has no effect after any other
 /// command.
-pub fn start<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
+pub fn start<A: Protocol>(nonce: u128) -> Result<Bytes, CodecError> {
     let state = A::default();
     let encoded = value::encode(&state, false).map_err(|error| unencodable("state", error))?;
     let hash = (encoded.len() > INITIAL_BYTES_MAX).then(|| named_hash(&state));
@@ -156,7 +157,7 @@ pub fn start<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
 }
 
 /// An entry that moves the cluster to this build's version and types.
-pub(crate) fn upgrade<A: Application>(schema: &Schema, nonce: u128) -> Bytes {
+pub(crate) fn upgrade<A: Protocol>(schema: &Schema, nonce: u128) -> Bytes {
     named(UPGRADE, nonce, supported::<A>(), schema).into()
 }
 
@@ -164,12 +165,14 @@ pub(crate) fn named_capture(fingerprint: u64, nonce: u128) -> Bytes {
     named(NAMED_CAPTURE, nonce, VERSIONED, &fingerprint).into()
 }
 
-pub(crate) fn named_compare(captured_at: Index, hash: u64, nonce: u128) -> Bytes {
+/// An entry at which each member whose captured state has another hash adds that to its digest.
+#[must_use]
+pub fn named_compare(captured_at: Index, hash: u64, nonce: u128) -> Bytes {
     named(NAMED_COMPARE, nonce, VERSIONED, &(captured_at, hash)).into()
 }
 
 /// Like [`start`], for a cluster with members that know only the positional encoding.
-pub(crate) fn initial<A: Application>(nonce: u128) -> Result<Bytes, CodecError> {
+pub(crate) fn initial<A: Protocol>(nonce: u128) -> Result<Bytes, CodecError> {
     let state = A::default();
     let encode = |initial: Initial<&A>| encoding::append("state", Vec::new(), &initial);
     value::encode_positional(&state).map_err(|error| unencodable("state", error))?;
@@ -192,7 +195,7 @@ pub(crate) fn compare(nonce: u128) -> Bytes {
 
 /// The application's command in an entry, if it holds one that this build can decode.
 #[must_use]
-pub fn decode_command<A: Application>(entry: &[u8]) -> Option<A::Command> {
+pub fn decode_command<A: Protocol>(entry: &[u8]) -> Option<A::Command> {
     match Operation::<A>::decode(entry).1 {
         Ok(Operation::Command(_, command)) => Some(command),
         _ => None,
@@ -203,7 +206,7 @@ pub fn decode_command<A: Application>(entry: &[u8]) -> Option<A::Command> {
 ///
 /// # Errors
 /// Why it would stop there.
-pub fn check_entry<A: Application>(entry: &[u8]) -> Result<(), String> {
+pub fn check_entry<A: Protocol>(entry: &[u8]) -> Result<(), String> {
     Operation::<A>::decode(entry).1.map(drop)
 }
 
@@ -212,7 +215,7 @@ pub fn check_entry<A: Application>(entry: &[u8]) -> Result<(), String> {
 /// # Errors
 /// A [`CodecError`] if the result holds no reply of this type. If the entry came from [`encode`],
 /// the command was applied nonetheless.
-pub fn decode_reply<A: Application>(result: &[u8]) -> Result<A::Reply, CodecError> {
+pub fn decode_reply<A: Protocol>(result: &[u8]) -> Result<A::Reply, CodecError> {
     let why = match result.split_first() {
         Some((&STATUS_OK, reply)) => return encoding::decode("reply", reply),
         Some((&(NAMED | HASHED | JSON), _)) => match value::decode(result) {
@@ -240,7 +243,7 @@ pub(crate) fn named_reply<T: Value>(reply: &T, for_other: bool) -> Bytes {
 }
 
 /// Adds names to the result of a command, so that its type can change while it is remembered.
-pub(crate) fn with_names<A: Application>(result: &Bytes) -> Bytes {
+pub(crate) fn with_names<A: Protocol>(result: &Bytes) -> Bytes {
     decode_reply::<A>(result)
         .map_or_else(|why| error(&why.to_string()), |reply| named_reply(&reply, false))
 }
@@ -258,7 +261,7 @@ pub(crate) fn error(text: &str) -> Bytes {
 }
 
 /// A decoded entry.
-pub(crate) enum Operation<A: Application> {
+pub(crate) enum Operation<A: Protocol> {
     Command(Request, A::Command),
     Initial(Option<Schema>, Box<Initial<A>>),
     Upgrade(Schema),
@@ -273,7 +276,7 @@ pub(crate) enum Operation<A: Application> {
     Truncated,
 }
 
-impl<A: Application> Operation<A> {
+impl<A: Protocol> Operation<A> {
     /// Returns the entry type that a build must support to apply this entry, and the entry or why this build cannot.
     ///
     /// Invariant: an entry that another build might apply is never skipped. An unknown type or an
@@ -334,7 +337,7 @@ impl<A: Application> Operation<A> {
     }
 }
 
-fn check_version<A: Application>(needs: u16) -> Result<(), String> {
+fn check_version<A: Protocol>(needs: u16) -> Result<(), String> {
     let later = version_of(needs).filter(|version| *version > A::VERSION);
     later.map_or(Ok(()), |version| Err(format!("it needs version {version} of the application")))
 }

@@ -9,6 +9,7 @@ use crate::application::Application;
 use crate::cbor::{self, Encoder, Excerpts, inspect};
 use crate::encoding::{self, invalid};
 use crate::hash::named_hash;
+use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::state::{Extension, Metadata, State, Types};
 use crate::version::{VERSIONED, supported, version_of};
@@ -21,8 +22,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use thiserror::Error;
 
 pub(crate) const MAGIC: [u8; 8] = *b"HFAPPSTA";
+/// Starts the snapshot or backup of a database instead.
+pub(crate) const DATABASE_MAGIC: [u8; 8] = *b"HFAPPDAT";
 const VERSION: u32 = 3;
-const BUFFER_BYTES: usize = 64 << 10;
+pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 /// A state up to this size is verified before it is written, and a larger one afterwards, while commands continue.
 const SMALL_BYTES: usize = 64 << 10;
 /// A state above this size is verified in parts of [`PART_BYTES`], to save memory.
@@ -35,12 +38,14 @@ pub(crate) const RUN_COMPATIBLE: &str = "run the build that wrote it, or a compa
 /// Why a serialized state cannot be loaded.
 #[derive(Debug, Error)]
 pub(crate) enum LoadError {
+    #[error("cannot be read: {0}")]
+    Io(#[from] io::Error),
+    #[error("is corrupt: wrong magic")]
+    Foreign,
     #[error("is corrupt: {0}")]
     Corrupt(&'static str),
-    #[error(
-        "has format version {0}, but this build reads version {VERSION}; install a newer build"
-    )]
-    Version(u32),
+    #[error("has format version {0}, but this build reads version {1}; install a newer build")]
+    Version(u32, u32),
     #[error("needs version {0} of the application, or belongs to another one; {RUN_COMPATIBLE}")]
     Application(u16),
     #[error("is intact, but does not match this build's state type ({0}); {RUN_COMPATIBLE}")]
@@ -54,7 +59,9 @@ impl LoadError {
     /// Describes the error, with the remedy that it names.
     pub(crate) fn advised<E>(self, describe: impl FnOnce(&Self) -> E) -> Advised<E> {
         match self {
-            Self::Corrupt(_) | Self::Version(_) => describe(&self).into(),
+            Self::Io(_) | Self::Foreign | Self::Corrupt(_) | Self::Version(..) => {
+                describe(&self).into()
+            }
             _ => Advised::incompatible(describe(&self)),
         }
     }
@@ -69,9 +76,9 @@ enum Check {
 
 /// A state that was written without its end. Invariant: only a verified state gets its checksum.
 #[must_use]
-pub struct Unverified<A> {
+pub(crate) struct Unverified<A> {
     /// Its last entry.
-    pub last: LogId,
+    pub(crate) last: LogId,
     check: Check,
     /// Where the application's state starts.
     offset: u64,
@@ -82,7 +89,7 @@ pub struct Unverified<A> {
 
 impl<A: Application> Unverified<A> {
     /// Verifies the `len` bytes that were written, and returns those to append. `open` reads them from an offset.
-    pub fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
         let (open, len) = (
             |at| BufReader::with_capacity(BUFFER_BYTES, open(self.offset + at)),
             len - self.offset,
@@ -204,16 +211,21 @@ impl<A: Application> State<A> {
     }
 
     pub(crate) fn load(bytes: &[u8]) -> Result<Self, LoadError> {
+        if bytes.starts_with(&DATABASE_MAGIC) {
+            return Err(LoadError::Type("it is the database of a `Store`".to_owned()));
+        } else if !bytes.starts_with(&MAGIC) {
+            return Err(LoadError::Foreign);
+        }
         let truncated = || LoadError::Corrupt("it is truncated");
         let (content, checksum) = bytes.split_last_chunk().ok_or_else(truncated)?;
         if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
             return Err(LoadError::Corrupt("its checksum does not match"));
         }
-        let content = content.strip_prefix(&MAGIC).ok_or(LoadError::Corrupt("wrong magic"))?;
+        let content = content.get(MAGIC.len()..).ok_or_else(truncated)?;
         let (version, body) = content.split_first_chunk().ok_or_else(truncated)?;
         let version = u32::from_le_bytes(*version);
         if !(1..=VERSION).contains(&version) {
-            return Err(LoadError::Version(version));
+            return Err(LoadError::Version(version, VERSION));
         }
         let malformed = |_| LoadError::Corrupt("its metadata is malformed");
         let (metadata, mut rest) =
@@ -225,12 +237,7 @@ impl<A: Application> State<A> {
         if version >= 3 {
             (types, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
         }
-        let own = Schema::of::<A>();
-        let is_ours = types.recorded.iter().try_for_each(|it| own.check_application(it));
-        is_ours.map_err(LoadError::Type)?;
-        if metadata.newest_type > supported::<A>() {
-            return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
-        }
+        check_build::<A>(&metadata, &types)?;
         let app = if version >= 3 {
             decode_state(rest, &metadata).map_err(|error| error.to_string())
         } else {
@@ -239,7 +246,7 @@ impl<A: Application> State<A> {
         };
         let app = app.map_err(|why| {
             let is_for_other = value::item(rest).is_ok_and(|(_, defaults)| defaults.is_some());
-            match is_for_other && types.recorded == Some(own) {
+            match is_for_other && types.recorded == Some(Schema::of::<A>()) {
                 true => LoadError::RolledBack(why),
                 false => LoadError::Type(why),
             }
@@ -247,6 +254,20 @@ impl<A: Application> State<A> {
         let depth_max = depth_max(&app);
         Ok(Self { metadata, extension, types, depth_max, ..Self::new(app) })
     }
+}
+
+/// Checks that a stored state belongs to this application, and does not need a later version.
+pub(crate) fn check_build<A: Protocol>(
+    metadata: &Metadata,
+    types: &Types,
+) -> Result<(), LoadError> {
+    if let Some(recorded) = &types.recorded {
+        Schema::of::<A>().check_application(recorded).map_err(LoadError::Type)?;
+    }
+    if metadata.newest_type > supported::<A>() {
+        return Err(LoadError::Application(version_of(metadata.newest_type).unwrap_or(0)));
+    }
+    Ok(())
 }
 
 /// The limit of nesting for a state that was loaded.

@@ -3,8 +3,9 @@
 //! Invariant: no member gets an entry that it is known to be unable to apply, however late it returns. While the builds
 //! differ, a majority has also confirmed that it reads each command.
 
-use crate::application::{Application, RequestId};
+use crate::application::RequestId;
 use crate::cbor::inspect::Step;
+use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::version::{Requirement, Unsupported, VERSIONED, announced, required, supported};
 use crate::view::{Summary, View};
@@ -22,7 +23,7 @@ pub type Announcement = (String, u16);
 
 /// The release of Holdfast and the label of the application's types, as in `0.1.4+NAME.FINGERPRINT`.
 #[must_use]
-pub fn build<A: Application>() -> String {
+pub fn build<A: Protocol>() -> String {
     let (name, fingerprint) = Schema::of::<A>().label();
     format!("{}+{name:08x}.{fingerprint:016x}", env!("CARGO_PKG_VERSION"))
 }
@@ -71,7 +72,7 @@ pub struct Gate<A> {
     application: PhantomData<fn() -> A>,
 }
 
-impl<A: Application> Gate<A> {
+impl<A: Protocol> Gate<A> {
     /// `members` has each member's name and last announcement.
     #[must_use]
     pub fn new(view: &View<A>, members: Vec<(String, Option<Announcement>)>) -> Self {

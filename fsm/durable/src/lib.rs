@@ -3,7 +3,7 @@
 //! Implement [`App`] for your state: name a command type and a reply type, and write one `apply`
 //! function. [`Durable`] then implements
 //! [`StateMachine`](holdfast_consensus::traits::StateMachine) for it, with checkpoints, snapshots
-//! and crash recovery. To run it in a cluster, start with the `holdfast` crate.
+//! and crash recovery. For a state in a database, see [`store`]. To run it in a cluster, start with the `holdfast` crate.
 //!
 //! # Example
 //!
@@ -62,9 +62,12 @@
 
 mod advice;
 pub mod application;
+#[cfg(unix)]
 mod backup;
+mod batch;
 mod cbor;
 mod checkpoint;
+mod cursor;
 mod defaults;
 mod encoding;
 mod entry;
@@ -72,14 +75,21 @@ mod fields;
 mod format;
 mod gate;
 mod hash;
+mod in_memory;
 mod machine;
+#[cfg(unix)]
 mod preflight;
+pub mod protocol;
 pub mod registry;
+#[cfg(unix)]
+pub mod replicated;
 mod requests;
 mod schema;
 mod snapshot;
 mod spool;
 mod state;
+#[cfg(unix)]
+pub mod store;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -91,16 +101,20 @@ mod view;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::advice::{Advice, Advised};
+    #[cfg(unix)]
     pub use crate::backup::{Backup, HAS_GROUPS};
     pub use crate::checkpoint::mark_diverged;
+    pub use crate::cursor::{Cursor, Input};
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
-    pub use crate::entry::{check_entry, decode_command, encode_named, start};
-    pub use crate::format::Unverified;
+    pub use crate::entry::{check_entry, decode_command, encode_named, named_compare, start};
     pub use crate::gate::{Announcement, Gate, Reading, Rejection, build, can_be_asked};
     pub use crate::hash::state_hash;
     pub use crate::machine::IS_SIMULATED;
+    #[cfg(unix)]
     pub use crate::preflight::check_log;
-    pub use crate::trial::{Trial, judge};
+    #[cfg(unix)]
+    pub use crate::store::machine::StoreMachine;
+    pub use crate::trial::{Trial, expected_hash, judge};
     pub use crate::value::{decode_value, encode_value};
     pub use crate::version::{
         Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,

@@ -2,20 +2,19 @@
 
 use crate::advice::Advised;
 use crate::application::Application;
-use crate::entry::Operation;
+use crate::batch::Batch;
+use crate::in_memory::InMemory;
+use crate::snapshot::{check_content, check_type};
 use crate::spool::{Finish, SharedSpool, Spool};
-use crate::state::{Effect, State};
-use crate::version::supported;
+use crate::state::State;
 use crate::{Image, Poisoned, Restore, View, checkpoint};
 use bytes::Bytes;
 use holdfast_consensus::Entries;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
-use holdfast_consensus::types::{Body, Entry, Index, LogId, SnapshotMeta};
+use holdfast_consensus::types::{Index, LogId, SnapshotMeta};
 use holdfast_disk::{Disk, DiskFile};
-use std::any::Any;
 use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, Weak};
 use std::thread::{self, JoinHandle};
 
@@ -49,19 +48,6 @@ pub struct Durable<A: Application, D: Disk> {
     write_failed: bool,
     /// The last entry and the content of the newest snapshot image.
     pinned: Option<(LogId, Weak<SharedSpool<D>>)>,
-}
-
-pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
-    let text = payload.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| payload.downcast_ref().copied()).unwrap_or("no message")
-}
-
-/// Adds the index of an entry to the message of a panic.
-fn with_index<T>(entry: &Entry, execute: impl FnOnce() -> T) -> T {
-    catch_unwind(AssertUnwindSafe(execute)).unwrap_or_else(|payload| {
-        let message = format!("at entry {}: {}", entry.id.index.0, panic_message(&*payload));
-        resume_unwind(Box::new(message))
-    })
 }
 
 impl From<Poisoned> for StoreFault {
@@ -125,12 +111,6 @@ impl<A: Application, D: Disk> Durable<A, D> {
         Ok(move || checkpoint::publish(&disk, finish().and_then(sync)))
     }
 
-    /// The fault that stops the replica at an entry. It has no room for the cause, so the view keeps that.
-    fn unsupported(&self, at: Index, kind: u16, why: String) -> StoreFault {
-        self.view.summary_mut().unsupported = Some(why);
-        StoreFault::UnknownType { at, kind }
-    }
-
     fn record_write(&mut self, result: Written) -> Result<(), StoreFault> {
         self.write_failed = result.is_err();
         (self.durable, self.view.summary_mut().checkpoint_bytes) = result?;
@@ -176,43 +156,18 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         replies: &mut Vec<(Index, Bytes)>,
     ) -> Result<Applied, StoreFault> {
         self.poll_writer()?;
-        let last = self.applied().last;
-        let new = entries.starting_at(last.index.next());
-        if let Some(first) = new.first().filter(|first| first.index != last.index.next()) {
-            return Err(StoreFault::Untrusted(format!("entry {first} does not follow {last}")));
-        }
-        // Decode first, so that a batch with an unknown command has no effect.
-        let decode = |entry: &Entry| match &entry.body {
-            Body::Command(bytes) => match Operation::<A>::decode(bytes) {
-                (needs, Ok(operation)) => Ok(Some((needs, operation))),
-                (needs, Err(why)) => Err(self.unsupported(entry.id.index, needs, why)),
-            },
-            Body::Blank | Body::Membership(_) => Ok(None),
-        };
-        let operations = new.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
+        let batch = Batch::decode(&self.view, entries, self.applied().last)?;
+        let skipped = batch.skipped;
         let mut state = self.view.lock_mut()?;
-        let mut observers = self.view.observers();
-        for (entry, operation) in new.iter().zip(operations) {
-            if let (Body::Command(bytes), Some((needs, operation))) = (&entry.body, operation) {
-                let done = with_index(entry, || state.execute(entry, needs, operation));
-                let (result, effect) =
-                    done.map_err(|why| self.unsupported(entry.id.index, needs, why))?;
-                match effect {
-                    Effect::Executed(at) => {
-                        observers.retain_mut(|it| it.executed(at, bytes, &result))
-                    }
-                    Effect::Replaced => observers.clear(),
-                    Effect::Tried(trial) => self.view.record_trial(entry.id.index, trial),
-                    Effect::None => {}
-                }
-                replies.push((entry.id.index, result));
-            }
-            state.metadata.advance(entry);
-        }
-        self.view.summarize(&state);
-        drop((observers, state));
-        self.skipped += (entries.len() - new.len()) as u64;
+        let executed = batch.execute(&self.view, &mut state, &mut InMemory)?;
+        executed.publish(&self.view, &state, replies);
+        drop(state);
+        self.skipped += skipped;
         Ok(self.applied())
+    }
+
+    fn applies_in_memory(_: &View<A>) -> bool {
+        true
     }
 
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
@@ -256,15 +211,13 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
     }
 
     fn restore(&mut self, meta: &SnapshotMeta) -> Result<Restore, StoreFault> {
-        Restore::new(meta, supported::<A>())
+        check_type::<A>(meta).map(|()| Restore::new(meta))
     }
 
     fn adopt(&mut self, restored: Restore) -> Result<Applied, StoreFault> {
         self.join_writer()?;
         if restored.meta.last.index > self.applied().last.index {
-            let state = restored.load(|why| {
-                self.unsupported(restored.meta.last.index, restored.meta.newest_type, why)
-            })?;
+            let state = check_content(&self.view, &restored.meta, State::load(&restored.content))?;
             let stored = checkpoint::store(&self.disk, &restored.content);
             self.record_write(
                 stored.map(|()| (restored.meta.last, restored.content.len() as u64)),

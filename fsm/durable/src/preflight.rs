@@ -4,14 +4,16 @@
 
 use crate::View;
 use crate::advice::Advised;
-use crate::application::Application;
 use crate::entry::Operation;
 use crate::format::{LoadError, RUN_COMPATIBLE};
+use crate::replicated::Replicated;
 use crate::state::{State, check_conversion};
 use crate::trial::pending;
-use holdfast_consensus::fault::{LogFault, StoreFault};
+use bytes::{Buf, Bytes};
+use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
-use holdfast_consensus::{Body, Index, SnapshotMeta};
+use holdfast_consensus::{Body, Index};
+use std::io::{self, Read};
 
 const STEP_BYTES: usize = 1 << 20;
 
@@ -21,7 +23,7 @@ const STEP_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// The cause and the remedy.
-pub fn check_log<A: Application>(
+pub fn check_log<A: Replicated>(
     view: &View<A>,
     log: &impl LogStore,
 ) -> Result<(), Advised<String>> {
@@ -36,13 +38,13 @@ pub fn check_log<A: Application>(
     if let Some(meta) =
         recovered.snapshot.as_ref().filter(|_| applied < recovered.base.index.max(Index(1)))
     {
-        let content = read(&log.snapshots(), meta).map_err(|fault| fault.to_string())?;
-        match State::<A>::load(&content) {
+        let source = log.snapshots().open(meta, 0).map_err(|fault| fault.to_string())?;
+        match A::load_snapshot(&mut Chunks { source, rest: Bytes::new() }) {
             Ok(state) => {
                 (applied, has_names) = (meta.last.index, state.types.recorded.is_some());
                 snapshot = Some(state);
             }
-            Err(LoadError::Corrupt(_)) => return Ok(()),
+            Err(LoadError::Foreign | LoadError::Corrupt(_)) => return Ok(()),
             Err(error) => return Err(error.advised(|error| format!("the snapshot {error}"))),
         }
     }
@@ -74,25 +76,32 @@ pub fn check_log<A: Application>(
     if is_upgraded {
         return Ok(());
     }
-    match &snapshot {
+    match &mut snapshot {
         Some(state) => try_migrations(state),
-        None => try_migrations(&*view.lock().map_err(|poisoned| poisoned.to_string())?),
+        None => try_migrations(&mut *view.lock_mut().map_err(|poisoned| poisoned.to_string())?),
     }
 }
 
-fn try_migrations<A: Application>(state: &State<A>) -> Result<(), Advised<String>> {
+fn try_migrations<A: Replicated>(state: &mut State<A>) -> Result<(), Advised<String>> {
     if state.metadata.newest_type == 0 || pending::<A>(&state.metadata).is_empty() {
         return Ok(());
     }
-    state.trial().map(drop).map_err(|why| {
+    A::trial(state).map(drop).map_err(|why| {
         Advised::incompatible(format!("{why}. The data is intact; fix that, or roll back"))
     })
 }
 
-fn read(snapshots: &impl SnapshotStore, meta: &SnapshotMeta) -> Result<Vec<u8>, StoreFault> {
-    let (mut file, mut content) = (snapshots.open(meta, 0)?, Vec::new());
-    while let Some(chunk) = file.next_chunk()? {
-        content.extend_from_slice(&chunk);
+/// Reads a snapshot as a stream.
+struct Chunks<S> {
+    source: S,
+    rest: Bytes,
+}
+
+impl<S: SnapshotSource> Read for Chunks<S> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.rest.is_empty() {
+            self.rest = self.source.next_chunk().map_err(io::Error::other)?.unwrap_or_default();
+        }
+        (&mut self.rest).reader().read(into)
     }
-    Ok(content)
 }

@@ -37,6 +37,8 @@ pub(crate) struct Requests {
     bytes: usize,
     /// No record expires before this time.
     next_expiry: Micros,
+    /// The records that were added or removed since this was last emptied. Only a database keeps it.
+    pub(crate) changed: Option<Vec<(Micros, RequestId)>>,
 }
 
 fn shard_of(id: RequestId) -> u8 {
@@ -48,6 +50,10 @@ impl Requests {
         self.shards.get(&shard_of(id))?.records.get(&id)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&RequestId, &Record)> {
+        self.shards.values().flat_map(|shard| &shard.records)
+    }
+
     pub(crate) const fn is_full(&self) -> bool {
         self.bytes >= CAPACITY_BYTES
     }
@@ -55,6 +61,7 @@ impl Requests {
     pub(crate) fn insert(&mut self, id: RequestId, record: Record) {
         self.bytes += RECORD_BYTES + record.result.len();
         self.next_expiry = self.next_expiry.min(record.expires);
+        self.changed.iter_mut().for_each(|changed| changed.push((record.expires, id)));
         let shard = Arc::make_mut(self.shards.entry(shard_of(id)).or_default());
         shard.by_expiry.insert((record.expires, id));
         shard.records.insert(id, record);
@@ -82,6 +89,7 @@ impl Requests {
                 }
                 let shard = Arc::make_mut(shard);
                 shard.by_expiry.pop_first();
+                self.changed.iter_mut().for_each(|changed| changed.push((expires, id)));
                 let record = shard.records.remove(&id);
                 self.bytes -= record.map_or(0, |record| RECORD_BYTES + record.result.len());
             }
@@ -99,9 +107,9 @@ impl From<Vec<(RequestId, Record)>> for Requests {
 
 impl Serialize for Requests {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let shards = || self.shards.values().map(|shard| &shard.records);
-        let mut list = serializer.serialize_seq(Some(shards().map(BTreeMap::len).sum()))?;
-        shards().flatten().try_for_each(|record| list.serialize_element(&record))?;
+        let count = self.shards.values().map(|shard| shard.records.len()).sum();
+        let mut list = serializer.serialize_seq(Some(count))?;
+        self.iter().try_for_each(|record| list.serialize_element(&record))?;
         list.end()
     }
 }

@@ -3,8 +3,8 @@
 //! The description comes from what each type asks of a deserializer. Types with `untagged`, `tag` or `flatten` ask for
 //! nothing specific, so only `VERSION` shows a change inside them.
 
-use crate::application::Application;
 use crate::hash::mix;
+use crate::protocol::Protocol;
 use postcard::{Error, Result};
 use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
@@ -32,7 +32,7 @@ fn checksum(name: &str) -> u32 {
 type Parents<'a> = [&'a str; 2];
 
 impl Schema {
-    pub(crate) fn of<A: Application>() -> Self {
+    pub(crate) fn of<A: Protocol>() -> Self {
         let (state, command, reply) =
             (Trace::of::<A>(), Trace::of::<A::Command>(), Trace::of::<A::Reply>());
         let rust_name = || type_name::<A>().split('<').next()?.rsplit(':').next();

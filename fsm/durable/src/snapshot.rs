@@ -3,8 +3,11 @@
 use crate::application::Application;
 use crate::checkpoint;
 use crate::format::LoadError;
+use crate::protocol::Protocol;
 use crate::spool::{SharedSpool, Spool};
 use crate::state::State;
+use crate::version::supported;
+use crate::view::View;
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotSource};
@@ -29,8 +32,18 @@ impl Image {
         state: &State<A>,
         disk: D,
     ) -> (Self, Weak<SharedSpool<D>>) {
-        let spool = SharedSpool::capture(Spool::new(disk, SPOOL, true), state);
-        let (shared, mut offset) = (Arc::downgrade(&spool), 0);
+        let spool = SharedSpool::new(Box::new(Self::spool(disk).capture(state)));
+        let shared = Arc::downgrade(&spool);
+        (Self::reading(spool), shared)
+    }
+
+    /// An empty spool for the content of an image.
+    pub(crate) const fn spool<D: Disk>(disk: D) -> Spool<D> {
+        Spool::new(disk, SPOOL, true)
+    }
+
+    pub(crate) fn reading<D: Disk>(spool: Arc<SharedSpool<D>>) -> Self {
+        let mut offset = 0;
         let next_chunk = move || {
             // This runs on the snapshot's thread, so that commands do not wait for it.
             let mut chunk = Vec::new();
@@ -38,7 +51,7 @@ impl Image {
             offset += rest.read_to_end(&mut chunk)? as u64;
             Ok(chunk)
         };
-        (Self { next_chunk: Mutex::new(Box::new(next_chunk)) }, shared)
+        Self { next_chunk: Mutex::new(Box::new(next_chunk)) }
     }
 }
 
@@ -59,32 +72,8 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub(crate) fn new(meta: &SnapshotMeta, supported: u16) -> Result<Self, StoreFault> {
-        if meta.newest_type > supported {
-            return Err(StoreFault::UnknownType { at: meta.last.index, kind: meta.newest_type });
-        }
-        Ok(Self { meta: meta.clone(), content: Vec::new() })
-    }
-
-    /// Decodes the content and checks it against the metadata. `unsupported` gives the fault for another build's state.
-    pub(crate) fn load<A: Application>(
-        &self,
-        unsupported: impl Fn(String) -> StoreFault,
-    ) -> Result<State<A>, StoreFault> {
-        let last = self.meta.last;
-        let state = State::<A>::load(&self.content).map_err(|error| match error {
-            LoadError::Corrupt(_) => StoreFault::Snapshot(format!("the state at {last} {error}")),
-            _ => unsupported(format!("the snapshot {error}")),
-        })?;
-        let (applied, digest) = (state.metadata.applied, state.metadata.digest);
-        if (applied, digest) != (last, self.meta.digest) {
-            return Err(StoreFault::Snapshot(format!(
-                "the content ends at {applied} with digest {digest:x}, but the metadata names \
-                 {last} with digest {:x}",
-                self.meta.digest
-            )));
-        }
-        Ok(state)
+    pub(crate) fn new(meta: &SnapshotMeta) -> Self {
+        Self { meta: meta.clone(), content: Vec::new() }
     }
 }
 
@@ -94,16 +83,58 @@ impl SnapshotSink for Restore {
     }
 
     fn put_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreFault> {
-        let (expected, total) = (self.offset(), self.meta.bytes);
-        if offset != expected {
-            let why = format!("received a chunk at offset {offset}, expected {expected}");
-            return Err(StoreFault::Snapshot(why));
-        }
-        if total != 0 && offset + chunk.len() as u64 > total {
-            let why = format!("the content exceeds the announced {total} bytes");
-            return Err(StoreFault::Snapshot(why));
-        }
+        check_chunk(&self.meta, self.offset(), offset, chunk)?;
         self.content.extend_from_slice(chunk);
         Ok(())
     }
+}
+
+/// Rejects a snapshot of a later version before it is copied.
+pub(crate) fn check_type<A: Protocol>(meta: &SnapshotMeta) -> Result<(), StoreFault> {
+    if meta.newest_type > supported::<A>() {
+        return Err(StoreFault::UnknownType { at: meta.last.index, kind: meta.newest_type });
+    }
+    Ok(())
+}
+
+pub(crate) fn check_chunk(
+    meta: &SnapshotMeta,
+    expected: u64,
+    offset: u64,
+    chunk: &[u8],
+) -> Result<(), StoreFault> {
+    if offset != expected {
+        let why = format!("received a chunk at offset {offset}, expected {expected}");
+        return Err(StoreFault::Snapshot(why));
+    }
+    if meta.bytes != 0 && offset + chunk.len() as u64 > meta.bytes {
+        let why = format!("the content exceeds the announced {} bytes", meta.bytes);
+        return Err(StoreFault::Snapshot(why));
+    }
+    Ok(())
+}
+
+/// Checks the decoded content of a snapshot against its metadata. Another build's state stops the replica.
+pub(crate) fn check_content<A: Protocol>(
+    view: &View<A>,
+    meta: &SnapshotMeta,
+    loaded: Result<State<A>, LoadError>,
+) -> Result<State<A>, StoreFault> {
+    let last = meta.last;
+    let state = loaded.map_err(|error| match error {
+        LoadError::Io(error) => checkpoint::fault("read", "the copy of the snapshot", &error),
+        LoadError::Foreign | LoadError::Corrupt(_) => {
+            StoreFault::Snapshot(format!("the state at {last} {error}"))
+        }
+        _ => view.unsupported(last.index, meta.newest_type, format!("the snapshot {error}")),
+    })?;
+    let (applied, digest) = (state.metadata.applied, state.metadata.digest);
+    if (applied, digest) != (last, meta.digest) {
+        return Err(StoreFault::Snapshot(format!(
+            "the content ends at {applied} with digest {digest:x}, but the metadata names \
+             {last} with digest {:x}",
+            meta.digest
+        )));
+    }
+    Ok(state)
 }

@@ -14,7 +14,7 @@ const MEMORY_BYTES: usize = 2 << 20;
 /// otherwise wait for one long sync.
 const SYNC_BYTES: u64 = 2 << 20;
 /// The CRC-32C of any content that ends with its own CRC-32C.
-const CRC_RESIDUE: u32 = 0x4867_4bc7;
+pub(crate) const CRC_RESIDUE: u32 = 0x4867_4bc7;
 
 pub(crate) struct Spool<D: Disk> {
     disk: D,
@@ -36,8 +36,8 @@ pub(crate) type Finish<D> = Box<dyn FnOnce() -> io::Result<Spool<D>> + Send>;
 pub(crate) struct SharedSpool<D: Disk>(LazyLock<io::Result<Spool<D>>, Finish<D>>);
 
 impl<D: Disk> SharedSpool<D> {
-    pub(crate) fn capture<A: Application>(spool: Spool<D>, state: &State<A>) -> Arc<Self> {
-        Arc::new(Self(LazyLock::new(Box::new(spool.capture(state)))))
+    pub(crate) fn new(finish: Finish<D>) -> Arc<Self> {
+        Arc::new(Self(LazyLock::new(finish)))
     }
 
     pub(crate) fn get(&self) -> io::Result<&Spool<D>> {

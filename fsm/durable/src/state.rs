@@ -1,8 +1,9 @@
 //! The replicated state, and how entries change it.
 
-use crate::application::{Application, Context};
+use crate::application::Context;
 use crate::entry::{self, Initial, Operation, Request};
 use crate::hash::{named_hash, named_hash_without, state_hash};
+use crate::protocol::Protocol;
 use crate::requests::{Record, Requests};
 use crate::schema::Schema;
 use crate::trial::Trial;
@@ -10,6 +11,7 @@ use crate::value::Value;
 use crate::version::version_of;
 use crate::{cbor, defaults};
 use bytes::Bytes;
+use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::types::{Body, Entry, Index, LogId, Membership, Micros, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -99,32 +101,69 @@ pub(crate) fn check_conversion(own: &Schema, converted: &Schema) -> Result<(), S
     (own.fingerprint == converted.fingerprint).then_some(()).ok_or_else(|| why.to_owned())
 }
 
+/// Computes a hash, or fails to read the state.
+type Hashing = Box<dyn FnOnce() -> Option<u64> + Send>;
+
 /// The hash of an earlier state. The first thread that needs it computes it, and others wait.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(from = "u64", into = "u64")]
-pub(crate) struct CapturedHash(Arc<LazyLock<u64, Box<dyn FnOnce() -> u64 + Send>>>);
+pub(crate) struct CapturedHash(Arc<LazyLock<Option<u64>, Hashing>>);
 
 impl CapturedHash {
-    fn of<A: Application>(app: &A, hash: fn(&A) -> u64) -> Self {
-        let Some(copy) = app.cheap_clone() else { return hash(app).into() };
-        let hash = Self(Arc::new(LazyLock::new(Box::new(move || hash(&copy)))));
-        let shared = hash.clone();
+    pub(crate) fn lazy(hash: impl FnOnce() -> Option<u64> + Send + 'static) -> Self {
+        Self(Arc::new(LazyLock::new(Box::new(hash))))
+    }
+
+    /// Starts the computation on another thread.
+    pub(crate) fn started(self) -> Self {
+        let shared = self.clone();
         // If no thread can be started, the comparison computes the hash.
-        drop(std::thread::Builder::new().name("hash".into()).spawn(move || u64::from(shared)));
-        hash
+        drop(std::thread::Builder::new().name("hash".into()).spawn(move || shared.get()));
+        self
+    }
+
+    /// `None` if a database could not be read.
+    pub(crate) fn get(&self) -> Option<u64> {
+        **self.0
     }
 }
 
 impl From<u64> for CapturedHash {
     fn from(hash: u64) -> Self {
-        Self(Arc::new(LazyLock::new(Box::new(move || hash))))
+        Self::lazy(move || Some(hash))
     }
 }
 
 impl From<CapturedHash> for u64 {
     fn from(hash: CapturedHash) -> Self {
-        **hash.0
+        hash.get().expect("only the hash of a state in memory is stored")
     }
+}
+
+/// Why an entry was not applied.
+pub(crate) enum Halt {
+    /// This build must not apply it.
+    Unsupported(String),
+    /// The database has failed.
+    Store(StoreFault),
+}
+
+/// The steps that differ between a state in memory and one in a database.
+pub(crate) trait Executor<A: Protocol> {
+    fn apply(&mut self, app: &mut A, command: A::Command, at: &Context) -> Result<A::Reply, Halt>;
+    /// Invariant: every replica applies the first command to the same state, whatever its build.
+    fn initialize(
+        &mut self,
+        app: &mut A,
+        initial: Initial<A>,
+        hash: fn(&A) -> u64,
+        at: &Context,
+    ) -> Result<Effect, Halt>;
+    fn migrate(&mut self, app: &mut A, at: &Context) -> Result<(), Halt>;
+    /// Starts to hash the state, or returns `None` if that follows the batch.
+    fn capture(&mut self, app: &A, hash: fn(&A) -> u64) -> Option<CapturedHash>;
+    /// Tries the pending migrations, or returns `None` if that follows the batch.
+    fn trial(&mut self, state: &State<A>) -> Option<Trial>;
 }
 
 /// What an entry did to the application's state.
@@ -164,7 +203,7 @@ pub(crate) struct State<A> {
     pub(crate) previous: Option<(Schema, Micros)>,
 }
 
-impl<A: Application> State<A> {
+impl<A: Protocol> State<A> {
     pub(crate) fn new(app: A) -> Self {
         let (metadata, extension, types, is_suspect) = Default::default();
         Self {
@@ -179,22 +218,6 @@ impl<A: Application> State<A> {
         }
     }
 
-    pub(crate) fn cheap_clone(&self) -> Option<Self> {
-        let app = self.app.cheap_clone()?;
-        let (metadata, extension, types) =
-            (self.metadata.clone(), self.extension.clone(), self.types.clone());
-        Some(Self {
-            metadata,
-            extension,
-            types,
-            app,
-            own: Arc::clone(&self.own),
-            is_suspect: Arc::clone(&self.is_suspect),
-            depth_max: self.depth_max,
-            previous: None,
-        })
-    }
-
     /// True while the cluster has yet to move to this build's types.
     pub(crate) fn is_upgrading(&self) -> bool {
         let recorded = self.types.recorded.as_ref();
@@ -206,50 +229,58 @@ impl<A: Application> State<A> {
         Context::new(entry.id.index.0, Duration::from_micros(entry.time)).with_version(version)
     }
 
-    /// Executes the content of an entry that needs the entry type `needs`, and returns its result. An error says why
-    /// this build must not apply it.
+    /// Executes the content of an entry that needs the entry type `needs`, and returns its result.
     pub(crate) fn execute(
         &mut self,
         entry: &Entry,
         needs: u16,
         operation: Operation<A>,
-    ) -> Result<(Bytes, Effect), String> {
+        executor: &mut impl Executor<A>,
+    ) -> Result<(Bytes, Effect), Halt> {
         self.extension.requests.expire(entry.time);
         let (mut result, mut effect) = (None, Effect::None);
         match operation {
             Operation::Command(request, command) => {
-                let done = self.execute_command(entry, &request, command);
+                let done = self.execute_command(entry, &request, command, executor)?;
                 (result, effect) = (Some(done.0), done.1);
             }
             // It must not raise the version, which would skip a migration.
             Operation::Initial(..) if self.types.recorded.is_some() => {
                 return Ok((entry::reply(&()), effect));
             }
-            Operation::Initial(schema, initial) => effect = self.initialize(schema, *initial)?,
-            Operation::Upgrade(schema) => effect = self.upgrade(entry, needs, schema)?,
+            Operation::Initial(..) if self.metadata.newest_type > 0 => {}
+            Operation::Initial(schema, initial) => {
+                let hash = if schema.is_some() { named_hash::<A> } else { state_hash };
+                let context = self.context(entry).with_version(version_of(needs).unwrap_or(0));
+                self.types.recorded = schema;
+                effect = executor.initialize(&mut self.app, *initial, hash, &context)?;
+            }
+            Operation::Upgrade(schema) => effect = self.upgrade(entry, needs, schema, executor)?,
             Operation::NamedCapture(fingerprint) => {
                 // Before its migration, a new field may differ between the members.
                 let is_own = fingerprint == self.own.fingerprint;
                 let takes_part = is_own
                     && self.types.recorded.as_ref().is_some_and(|it| it.fingerprint == fingerprint);
                 if is_own && !takes_part {
-                    effect = Effect::Tried(self.trial());
+                    effect = executor.trial(self).map_or(Effect::None, Effect::Tried);
                 }
                 self.extension.captured =
-                    takes_part.then(|| CapturedHash::of(&self.app, named_hash));
+                    takes_part.then(|| executor.capture(&self.app, named_hash)).flatten();
                 (self.types.captured_at, self.extension.is_hashed) = (entry.id.index, true);
             }
             // Equal states leave the digest alone, so that a build with other types can replay the comparison.
             Operation::NamedCompare((at, expected)) => {
                 let captured = self.extension.captured.take_if(|_| at == self.types.captured_at);
-                if let Some(hash) = captured.map(u64::from).filter(|hash| *hash != expected) {
+                if let Some(hash) =
+                    captured.and_then(|hash| hash.get()).filter(|hash| *hash != expected)
+                {
                     self.metadata.add_to_digest(hash);
                     self.types.replay_floor = entry.id.index;
                 }
             }
             Operation::Capture | Operation::Compare if self.types.recorded.is_some() => {}
             Operation::Capture => {
-                self.extension.captured = Some(CapturedHash::of(&self.app, state_hash));
+                self.extension.captured = executor.capture(&self.app, state_hash);
                 self.extension.is_hashed = true;
             }
             Operation::Compare => {
@@ -275,43 +306,21 @@ impl<A: Application> State<A> {
         Ok((result.unwrap_or_else(|| entry::reply(&())), effect))
     }
 
-    /// Invariant: every replica applies the first command to the same state, whatever its own `Default` returns.
-    fn initialize(
-        &mut self,
-        schema: Option<Schema>,
-        initial: Initial<A>,
-    ) -> Result<Effect, String> {
-        if self.metadata.newest_type > 0 {
-            return Ok(Effect::None);
-        }
-        let encode = |app: &A| cbor::encode(app).ok().map(|it| it.bytes);
-        let hash_of = if schema.is_some() { named_hash::<A> } else { state_hash };
-        self.types.recorded = schema;
-        match initial {
-            // An equal state stays, with any fields that serde skips.
-            Initial::State(app) if encode(&app) == encode(&self.app) => Ok(Effect::None),
-            Initial::State(app) => {
-                self.app = app;
-                Ok(Effect::Replaced)
-            }
-            Initial::Hash(hash) if hash == hash_of(&self.app) => Ok(Effect::None),
-            Initial::Hash(_) => {
-                Err("the cluster's initial state was too large to record, and this build's \
-                `Default` returns another one"
-                    .to_owned())
-            }
-        }
-    }
-
     /// Invariant: each migration runs once, at the same index on all members.
-    fn upgrade(&mut self, entry: &Entry, needs: u16, schema: Schema) -> Result<Effect, String> {
+    fn upgrade(
+        &mut self,
+        entry: &Entry,
+        needs: u16,
+        schema: Schema,
+        executor: &mut impl Executor<A>,
+    ) -> Result<Effect, Halt> {
         match &self.types.recorded {
             Some(recorded) if *recorded == schema || needs < self.metadata.newest_type => {
                 return Ok(Effect::None);
             }
             Some(_) => {}
             None => {
-                check_conversion(&self.own, &schema)?;
+                check_conversion(&self.own, &schema).map_err(Halt::Unsupported)?;
                 self.extension.requests.map_results(entry::with_names::<A>);
             }
         }
@@ -320,7 +329,7 @@ impl<A: Application> State<A> {
         (self.extension.captured, self.extension.is_hashed) = (None, false);
         let (context, mut effect) = (self.context(entry), Effect::None);
         for version in context.version() + 1..=version_of(needs).unwrap_or(0) {
-            self.app.migrate(&context.with_version(version));
+            executor.migrate(&mut self.app, &context.with_version(version))?;
             effect = Effect::Replaced;
         }
         Ok(effect)
@@ -331,7 +340,8 @@ impl<A: Application> State<A> {
         entry: &Entry,
         request: &Request,
         command: A::Command,
-    ) -> (Bytes, Effect) {
+        executor: &mut impl Executor<A>,
+    ) -> Result<(Bytes, Effect), Halt> {
         let has_names = request.has_room.is_some() || self.types.recorded.is_some();
         if has_names && request.has_room.is_none() {
             self.types.replay_floor = entry.id.index;
@@ -359,9 +369,9 @@ impl<A: Application> State<A> {
             None => (!has_room).then(|| entry::TOO_MANY_REQUESTS.into()),
         });
         if let Some(result) = earlier {
-            return (result, Effect::None);
+            return Ok((result, Effect::None));
         }
-        let reply = self.app.apply(command, &context);
+        let reply = executor.apply(&mut self.app, command, &context)?;
         let result =
             if has_names { entry::named_reply(&reply, is_upgrading) } else { entry::reply(&reply) };
         if let Some((id, window, command_hash)) = once {
@@ -369,6 +379,6 @@ impl<A: Application> State<A> {
             requests.insert(id, Record { expires, command_hash, result: result.clone() });
         }
         self.extension.is_hashed = false;
-        (result, Effect::Executed(context))
+        Ok((result, Effect::Executed(context)))
     }
 }

@@ -4,8 +4,9 @@
 //! has failed, and their results are equal.
 
 use crate::application::{Application, Context};
+use crate::batch::panic_message;
 use crate::hash::named_hash;
-use crate::machine::panic_message;
+use crate::protocol::Protocol;
 use crate::state::{Metadata, State};
 use crate::value;
 use crate::version::{Unsupported, version_of};
@@ -17,19 +18,33 @@ use std::time::Duration;
 pub type Trial = Result<u64, String>;
 
 /// The versions that this build has yet to migrate to.
-pub(crate) fn pending<A: Application>(metadata: &Metadata) -> RangeInclusive<u16> {
+pub(crate) fn pending<A: Protocol>(metadata: &Metadata) -> RangeInclusive<u16> {
     version_of(metadata.newest_type).unwrap_or(0) + 1..=A::VERSION
+}
+
+/// Calls `step` for each pending migration, until it fails or panics.
+pub(crate) fn run_pending<A: Protocol>(
+    metadata: &Metadata,
+    mut step: impl FnMut(&Context) -> Result<(), String>,
+) -> Result<(), String> {
+    let context = Context::new(metadata.applied.index.0, Duration::from_micros(metadata.time));
+    for version in pending::<A>(metadata) {
+        let why = match catch_unwind(AssertUnwindSafe(|| step(&context.with_version(version)))) {
+            Ok(Ok(())) => continue,
+            Ok(Err(error)) => format!("fails: {error}"),
+            Err(payload) => format!("panics: {}", panic_message(&*payload)),
+        };
+        return Err(format!("`migrate` to version {version} {why}"));
+    }
+    Ok(())
 }
 
 /// Runs the pending migrations on a copy.
 pub(crate) fn migrate<A: Application>(mut copy: A, metadata: &Metadata, depth_max: usize) -> Trial {
-    let context = Context::new(metadata.applied.index.0, Duration::from_micros(metadata.time));
-    for version in pending::<A>(metadata) {
-        let migrate = AssertUnwindSafe(|| copy.migrate(&context.with_version(version)));
-        catch_unwind(migrate).map_err(|payload| {
-            format!("`migrate` to version {version} panics: {}", panic_message(&*payload))
-        })?;
-    }
+    run_pending::<A>(metadata, |context| {
+        copy.migrate(context);
+        Ok(())
+    })?;
     match value::encode_within(&copy, false, depth_max) {
         Ok(_) => Ok(named_hash(&copy)),
         Err(why) => Err(format!("the migrated state cannot be stored: {why}")),
@@ -70,4 +85,37 @@ pub fn judge(trials: &[(String, Trial)], is_compared: bool) -> Result<(), Unsupp
         return Err(Unsupported { member: member.clone(), problem });
     }
     Ok(())
+}
+
+/// The hash to propose for a comparison of databases, given the members' hashes. `is_majority` gets the positions of some.
+/// Returns `None` if too few members have a hash.
+///
+/// A member that has lost its hash in a restart counts as having the proposed one. Invariant: that never creates a
+/// majority. So the proposed hash has a majority already, or is that of no member.
+#[must_use]
+pub fn expected_hash(
+    hashes: &[Option<u64>],
+    is_majority: impl Fn(&[usize]) -> bool,
+) -> Option<u64> {
+    let has_majority = |counts: &dyn Fn(Option<u64>) -> bool| {
+        is_majority(&Vec::from_iter((0..hashes.len()).filter(|member| counts(hashes[*member]))))
+    };
+    has_majority(&|hash| hash.is_some()).then_some(())?;
+    let shared =
+        hashes.iter().flatten().copied().find(|one| has_majority(&|hash| hash == Some(*one)));
+    shared.or_else(|| (0..).find(|unused| !hashes.contains(&Some(*unused))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::expected_hash;
+
+    #[test]
+    fn a_member_without_a_hash_joins_only_an_existing_majority() {
+        let of_three = |hashes: &[Option<u64>]| expected_hash(hashes, |members| members.len() >= 2);
+        assert_eq!(of_three(&[Some(7), Some(8), Some(8)]), Some(8));
+        assert_eq!(of_three(&[Some(7), None, Some(7)]), Some(7));
+        assert_eq!(of_three(&[Some(0), Some(1), None]), Some(2));
+        assert_eq!(of_three(&[Some(7), None, None]), None);
+    }
 }

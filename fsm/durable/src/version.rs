@@ -4,7 +4,7 @@
 //! low byte is the number of variants of its command type, or zero if that is no enum of at most 255 variants. It
 //! protects an application that appends a command without a new version. Holdfast 0.1.2 announces zero.
 
-use crate::application::Application;
+use crate::protocol::Protocol;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use thiserror::Error;
 
@@ -23,20 +23,20 @@ pub const fn version_of(announced: u16) -> Option<u16> {
 }
 
 /// The newest entry type that this build applies.
-pub(crate) const fn supported<A: Application>() -> u16 {
+pub(crate) const fn supported<A: Protocol>() -> u16 {
     const { assert!(A::VERSION <= 254, "`VERSION` must be at most 254") };
     entry_type(A::VERSION)
 }
 
 /// The number that a member announces.
 #[must_use]
-pub fn announced<A: Application>() -> u16 {
+pub fn announced<A: Protocol>() -> u16 {
     supported::<A>() + u16::from(variants::<A>())
 }
 
 /// The least that every member must announce for a command without a request id.
 #[must_use]
-pub fn required<A: Application>(command: &A::Command) -> u16 {
+pub fn required<A: Protocol>(command: &A::Command) -> u16 {
     match A::needs(command) {
         0 => 0,
         version => entry_type(version),
@@ -79,13 +79,13 @@ impl Requirement {
 
     /// The requirement of an entry that older versions may be unable to decode.
     #[must_use]
-    pub const fn version<A: Application>() -> Self {
+    pub const fn version<A: Protocol>() -> Self {
         Self { entry_type: supported::<A>(), variant: None }
     }
 
     /// The requirement of a command.
     #[must_use]
-    pub fn command<A: Application>(command: &A::Command, has_request_id: bool) -> Self {
+    pub fn command<A: Protocol>(command: &A::Command, has_request_id: bool) -> Self {
         let entry_type = required::<A>(command).max(if has_request_id { VERSIONED } else { 0 });
         // The variant comes first, so the error for the rest of the command does not matter.
         let mut start = [0; 2];
@@ -124,12 +124,12 @@ impl Requirement {
     }
 }
 
-fn variants<A: Application>() -> u8 {
+fn variants<A: Protocol>() -> u8 {
     (0..=u8::MAX).find(|variant| !has_variant::<A>(*variant)).unwrap_or(0)
 }
 
 /// Serde's list of variant names includes aliases, so this asks the type itself.
-fn has_variant<A: Application>(variant: u8) -> bool {
+fn has_variant<A: Protocol>(variant: u8) -> bool {
     let mut is_accepted = false;
     // The probe supplies no data, so the result is always an error.
     drop(A::Command::deserialize(VariantProbe { variant, is_accepted: &mut is_accepted }));

@@ -1,16 +1,16 @@
 //! Reads of the state from any thread.
 
-use crate::application::{Application, Context};
+use crate::application::Context;
 use crate::entry;
-use crate::format::Unverified;
+use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::state::{Metadata, State};
 use crate::trial::Trial;
 use crate::version::Unsupported;
 use bytes::Bytes;
+use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::types::{Index, Membership};
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::{Mutex, MutexGuard, TryLockError};
 use thiserror::Error;
@@ -37,7 +37,7 @@ pub trait Observer: Send {
 pub struct Summary {
     /// The newest entry type that a build must support.
     pub newest_type: u16,
-    /// The size of the last checkpoint.
+    /// The size of the last checkpoint, or of the last export of a database.
     pub checkpoint_bytes: u64,
     /// True if the digest covers the current state.
     pub is_compared: bool,
@@ -47,8 +47,12 @@ pub struct Summary {
     pub withheld: Option<Unsupported>,
     /// The index of the last applied entry.
     pub applied: Index,
+    /// It exceeds `applied` while a reopened store replays the log.
+    pub highest_applied: Index,
     /// The results of the latest trials, by the index of their entry.
     pub trials: BTreeMap<Index, Trial>,
+    /// The index of the last capture of a database, and its hash once the export has ended.
+    pub export_hash: Option<(Index, Option<Trial>)>,
     groups_index: u64,
     pub(crate) own: Arc<Schema>,
     pub(crate) recorded: Option<Arc<Schema>>,
@@ -78,6 +82,15 @@ impl Summary {
     }
 }
 
+#[derive(Clone, Default)]
+pub(crate) struct SharedSummary(Arc<Mutex<Summary>>);
+
+impl SharedSummary {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Summary> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Reads the local replica's state, which may lag behind the leader's.
 pub struct View<A> {
     /// Invariant: a panic in `apply` poisons this lock, and the application's state is neither read
@@ -85,7 +98,7 @@ pub struct View<A> {
     state: Arc<RwLock<State<A>>>,
     /// Invariant: observers are added and called under the lock of the state, so none misses a command.
     observers: Arc<Mutex<Vec<Box<dyn Observer>>>>,
-    summary: Arc<Mutex<Summary>>,
+    summary: SharedSummary,
 }
 
 impl<A> Clone for View<A> {
@@ -93,12 +106,12 @@ impl<A> Clone for View<A> {
         Self {
             state: Arc::clone(&self.state),
             observers: Arc::clone(&self.observers),
-            summary: Arc::clone(&self.summary),
+            summary: self.summary.clone(),
         }
     }
 }
 
-impl<A: Application> View<A> {
+impl<A: Protocol> View<A> {
     /// Calls `f` with the state. Commands wait until it returns, so keep it short, and do not use
     /// the view again inside it.
     ///
@@ -189,28 +202,36 @@ impl<A: Application> View<A> {
         let (captured, at) = (state.extension.captured.clone(), state.types.captured_at);
         let has_names = state.types.recorded.is_some();
         drop(state);
-        let hash = captured.map(u64::from);
+        let hash = captured.and_then(|hash| hash.get());
         Some(if has_names { entry::named_compare(at, hash?, nonce) } else { entry::compare(nonce) })
     }
 
-    /// Writes the state in the format of a checkpoint.
+    /// Like [`View::try_read`], but `f` gets `None` while a database is closed, or is older than a state that was served.
     #[doc(hidden)]
-    pub fn export(&self, output: &mut impl Write) -> io::Result<Unverified<A>> {
-        let state = self.lock().map_err(io::Error::other)?;
-        let Some(copy) = state.cheap_clone() else { return state.write(output) };
-        drop(state);
-        copy.write(output)
+    pub fn try_read_open<R>(&self, f: impl FnOnce(Option<&A>) -> R) -> Result<R, Poisoned> {
+        let state = self.lock()?;
+        Ok(f(self.can_serve(&state).then_some(&state.app)))
     }
 
-    /// Like [`View::export`], in memory and verified.
-    #[doc(hidden)]
-    pub fn image(&self) -> io::Result<Vec<u8>> {
-        self.lock().map_err(io::Error::other)?.serialize()
+    /// Invariant: reads never go back, even if a reopened store has lost entries that were not synced.
+    pub(crate) fn can_serve(&self, state: &State<A>) -> bool {
+        state.app.is_open() && state.metadata.applied.index >= self.summary_mut().highest_applied
+    }
+
+    /// The fault that stops the replica at an entry. It has no room for the cause, so the view keeps that.
+    pub(crate) fn unsupported(&self, at: Index, kind: u16, why: String) -> StoreFault {
+        self.summary_mut().unsupported = Some(why);
+        StoreFault::UnknownType { at, kind }
+    }
+
+    /// The summary, for another thread. It does not keep the state alive.
+    pub(crate) fn shared_summary(&self) -> SharedSummary {
+        self.summary.clone()
     }
 
     pub(crate) fn new(state: State<A>) -> Self {
         let state = Arc::new(RwLock::new(state));
-        let view = Self { state, observers: Arc::default(), summary: Arc::default() };
+        let view = Self { state, observers: Arc::default(), summary: SharedSummary::default() };
         view.summarize(&view.state.read().unwrap_or_else(PoisonError::into_inner));
         view
     }
@@ -220,13 +241,14 @@ impl<A: Application> View<A> {
     }
 
     pub(crate) fn summary_mut(&self) -> MutexGuard<'_, Summary> {
-        self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+        self.summary.lock()
     }
 
     pub(crate) fn summarize(&self, State { metadata, extension, types, own, .. }: &State<A>) {
         let mut summary = self.summary_mut();
         summary.newest_type = metadata.newest_type;
         summary.applied = metadata.applied.index;
+        summary.highest_applied = summary.highest_applied.max(summary.applied);
         summary.groups_index = metadata.groups_index.0;
         summary.own = Arc::clone(own);
         if summary.recorded.as_deref() != types.recorded.as_ref() {
@@ -256,8 +278,13 @@ impl<A: Application> View<A> {
         self.state.write().map_err(|_| Poisoned)
     }
 
+    /// Locks the state even after a panic, to close or replace it.
+    pub(crate) fn lock_to_discard(&self) -> RwLockWriteGuard<'_, State<A>> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn replace(&self, state: State<A>) {
-        let mut guard = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.lock_to_discard();
         let old = std::mem::replace(&mut *guard, state);
         self.state.clear_poison();
         self.summarize(&guard);

@@ -1,10 +1,10 @@
 //! Backups, restores, and recovery after a lost quorum.
 
-use crate::App;
 use crate::builder::Builder;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
 use holdfast_consensus::LogId;
+use holdfast_durable::replicated::Replicated;
 use holdfast_env::{self as env, clock};
 use holdfast_host::{HostError, restore};
 use std::ffi::OsStr;
@@ -33,12 +33,12 @@ impl fmt::Display for LogPosition {
     }
 }
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// Writes the state to a file for [`Builder::restore_from`], and returns its last entry. It works on any member, and
     /// includes every command that was committed before the call.
     ///
     /// The file is checksummed, readable only by its owner, and replaced atomically. A crash can leave a `.tmp` file
-    /// beside it. Without [`App::cheap_clone`], this member applies no commands while the state is written.
+    /// beside it. Without [`App::cheap_clone`](crate::App::cheap_clone), this member applies no commands while a state in memory is written.
     ///
     /// # Errors
     /// [`ErrorKind::Unavailable`] without a quorum, and [`ErrorKind::Storage`] if the file cannot be written.
@@ -61,6 +61,7 @@ impl<A: App> Host<A> {
                     io::ErrorKind::Unsupported | io::ErrorKind::InvalidData => {
                         failed(ErrorKind::Invalid, error.to_string()).caused_by(error)
                     }
+                    io::ErrorKind::WouldBlock => failed(ErrorKind::Unavailable, error.to_string()),
                     _ => failed(
                         ErrorKind::Storage,
                         format!("{error}; choose a file in a writable directory with free space"),
@@ -89,11 +90,12 @@ impl Builder {
     }
 
     /// Returns the last entry of this stopped member, without changing its directory. Compare the survivors of a cluster
-    /// before you [recover](Builder::recover) one.
+    /// before you [recover](Builder::recover) one. For a [`Store`](crate::Store), both need room for a temporary copy of
+    /// the database.
     ///
     /// # Errors
     /// As [`Builder::recover`].
-    pub async fn last_entry<A: App>(&self) -> Result<LogPosition, Error> {
+    pub async fn last_entry<A: Replicated>(&self) -> Result<LogPosition, Error> {
         let builder = self.inner.clone();
         let read = move || {
             let (disk, options) = builder.directory()?;
@@ -118,7 +120,7 @@ impl Builder {
     /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, corrupt
     /// or removed, has lost votes or entries, or was stopped because a majority had another state. The same applies if its
     /// cluster has additional Raft groups.
-    pub async fn recover<A: App>(&self) -> Result<LogPosition, Error> {
+    pub async fn recover<A: Replicated>(&self) -> Result<LogPosition, Error> {
         let builder = self.inner.clone();
         let recover = move || {
             let (disk, options) = builder.directory()?;

@@ -1,8 +1,8 @@
 //! The settings of a member.
 
-use crate::App;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
+use holdfast_durable::replicated::Replicated;
 use holdfast_host::config::Timing;
 use holdfast_host::internal::{FrontEnd, Listener, address_of};
 use holdfast_host::peer::auth::Token;
@@ -99,28 +99,29 @@ impl Builder {
     }
 
     /// Starts a member whose peers connect to `peers`. It returns once the directory is open; [`Host::ready`] waits for
-    /// the cluster.
+    /// the cluster. `A` is an [`App`](crate::App), or [`OnDisk`](crate::OnDisk) for a [`Store`](crate::Store).
     ///
     /// # Errors
     /// A setting is invalid, the directory cannot be opened, or this build cannot read its data.
-    pub async fn start<A: App>(self, peers: TcpListener) -> Result<Host<A>, Error> {
+    pub async fn start<A: Replicated>(self, peers: TcpListener) -> Result<Host<A>, Error> {
         self.invalid.map_or(Ok(()), Err)?;
         let address = address_of(&peers).map_err(|error| Error::of_host(&error.into(), None))?;
-        let started = self.inner.start_app_on(address, peers.into()).await;
+        let started = self.inner.start_app_on::<A>(address, peers.into()).await;
         let inner = started.map_err(|error| Error::of_advised(&error))?;
         Ok(Host { inner, timeout: self.timeout })
     }
 
     /// Like [`Builder::start`], for the simulator. It also returns the underlying host.
     #[doc(hidden)]
-    pub async fn start_on<A: App>(
+    pub async fn start_on<A: Replicated>(
         self,
         address: SocketAddr,
         peers: Listener,
         segment_bytes: u64,
-    ) -> Result<(Host<A>, holdfast_host::Host<holdfast_host::AppMachine<A>>), Error> {
+    ) -> Result<(Host<A>, holdfast_host::Host<A::Machine>), Error> {
         self.invalid.map_or(Ok(()), Err)?;
-        let started = self.inner.segment_bytes(segment_bytes).start_app_on(address, peers).await;
+        let started =
+            self.inner.segment_bytes(segment_bytes).start_app_on::<A>(address, peers).await;
         let inner = started.map_err(|error| Error::of_advised(&error))?;
         Ok((Host { inner: inner.clone(), timeout: self.timeout }, inner))
     }

@@ -1,11 +1,12 @@
 //! Waits for changes of the state, without polling.
 
+use crate::Context;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
-use crate::{App, Context};
 use bytes::Bytes;
 use holdfast_durable::decode_reply;
 use holdfast_durable::internal::{Observer, decode_command};
+use holdfast_durable::replicated::Replicated;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -13,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 /// How far a subscriber may fall behind.
 const BACKLOG_BYTES: usize = 16 << 20;
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// Waits, without a timeout, until this member's state satisfies the predicate.
     ///
     /// The predicate runs like [`Host::read_stale`], and again after commands are applied. It may miss a state that lasts
@@ -77,12 +78,12 @@ pub struct Applied<Command, Reply> {
 
 /// The commands that a member applies, in order. A retry that is not executed again does not appear.
 #[derive(Debug)]
-pub struct Subscription<A: App> {
+pub struct Subscription<A: Replicated> {
     host: Host<A>,
     backlog: mpsc::UnboundedReceiver<Encoded>,
 }
 
-impl<A: App> Subscription<A> {
+impl<A: Replicated> Subscription<A> {
     /// Waits for the next command. Cancelling the call loses nothing.
     ///
     /// # Errors

@@ -1,12 +1,13 @@
 //! Commands and reads.
 
+use crate::RequestId;
 use crate::error::{Error, ErrorKind};
-use crate::{App, RequestId};
 use holdfast_consensus::Term;
 use holdfast_consensus::fault::{Refusal, StopReason};
+use holdfast_durable::replicated::Replicated;
 use holdfast_env::{self as env, Interrupted};
 use holdfast_host::internal::{HostCore, Proposer};
-use holdfast_host::{AppMachine, AsHost, CallError, HostError};
+use holdfast_host::{AsHost, CallError, HostError};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,24 +23,24 @@ tokio::task_local! {
 /// A running member of a cluster. Every method works on any member.
 ///
 /// A clone is another handle. The member runs until [`Host::stop`] is called, even if every handle is dropped.
-pub struct Host<A: App> {
-    pub(crate) inner: holdfast_host::Host<AppMachine<A>>,
+pub struct Host<A: Replicated> {
+    pub(crate) inner: holdfast_host::Host<A::Machine>,
     pub(crate) timeout: Duration,
 }
 
-impl<A: App> Clone for Host<A> {
+impl<A: Replicated> Clone for Host<A> {
     fn clone(&self) -> Self {
         self.with_timeout(self.timeout)
     }
 }
 
-impl<A: App> fmt::Debug for Host<A> {
+impl<A: Replicated> fmt::Debug for Host<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Host").field(&self.name()).finish()
     }
 }
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// The name of this member.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -73,7 +74,7 @@ impl<A: App> Host<A> {
     }
 
     /// Like [`Host::execute`], but a retry with the same id, on any member, returns the first reply instead of running
-    /// again. The cluster remembers the id for [`App::RETRY_WINDOW`].
+    /// again. The cluster remembers the id for [`App::RETRY_WINDOW`](crate::App::RETRY_WINDOW).
     ///
     #[doc = example!("execute_once")]
     ///
@@ -115,22 +116,52 @@ impl<A: App> Host<A> {
     /// Like [`Host::read`], but needs no quorum. The state may be arbitrarily old, so never destroy data because of it.
     ///
     /// # Errors
-    /// This member has stopped, or `reader` could not start in time because of a slow reader or command.
+    /// This member has stopped, or `reader` could not start in time because of a slow reader or command, or because a
+    /// [`Store`](crate::Store) has failed.
     pub async fn read_stale<R: Send + 'static>(
         &self,
-        reader: impl FnOnce(&A) -> R + Send + 'static,
+        mut reader: impl FnOnce(&A) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        if self.inner.status().is_ending() {
-            return Err(self.ended().await);
+        let call = self.proposer(None);
+        loop {
+            if self.inner.status().is_ending() {
+                return Err(self.ended().await);
+            }
+            reader = match self.try_read(reader, call.remaining()).await? {
+                Ok(result) => return Ok(result),
+                Err(unused) => unused,
+            };
+            if call.remaining() <= RETRY_DELAY {
+                let cause = self.inner.status().not_ready();
+                let cause = cause.as_deref().unwrap_or("it is being reopened");
+                let message = format!("the state cannot be read now: {cause}");
+                return Err(Error::new(ErrorKind::Unavailable, message));
+            }
+            env::sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Runs a reader on a blocking thread, or returns it while the state is being reopened.
+    async fn try_read<R: Send + 'static, F: FnOnce(&A) -> R + Send + 'static>(
+        &self,
+        reader: F,
+        within: Duration,
+    ) -> Result<Result<R, F>, Error> {
         let ((starts, mut started), view) = (oneshot::channel(), self.inner.view().clone());
-        // The reader runs only if this call still waits for it.
-        let read = move || view.try_read(|state| starts.send(()).ok().map(|()| reader(state)));
+        let read = move || {
+            // The reader runs only if this call still waits for it.
+            view.try_read_open(|state| {
+                starts.send(()).ok().map(|()| match state {
+                    Some(state) => Ok(reader(state)),
+                    None => Err(reader),
+                })
+            })
+        };
         let mut read = std::pin::pin!(env::blocking(read));
         let busy = || {
             Error::new(ErrorKind::Unavailable, "the read timed out behind a slow reader or command")
         };
-        let done = match env::timeout(self.timeout.max(RETRY_DELAY), &mut read).await {
+        let done = match env::timeout(within.max(RETRY_DELAY), &mut read).await {
             Ok(done) => done,
             Err(_) => {
                 started.close();

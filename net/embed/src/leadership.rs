@@ -1,13 +1,13 @@
 //! Work that belongs to one term of leadership.
 
-use crate::App;
 use crate::error::{Error, ErrorKind};
 use crate::host::{Host, LEADS, RETRY_DELAY};
 use holdfast_consensus::Term;
+use holdfast_durable::replicated::Replicated;
 use holdfast_host::AsHost;
 use std::sync::Arc;
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// Waits, without a timeout, until this member leads and has applied every command of earlier terms. It returns at
     /// once while that holds.
     ///
@@ -37,18 +37,18 @@ impl<A: App> Host<A> {
 /// is cut off learns of its loss late, so fence any effect outside the cluster with the
 /// [index](crate::Context::index) of a command that it has executed.
 #[derive(Debug)]
-pub struct Leadership<A: App> {
+pub struct Leadership<A: Replicated> {
     host: Host<A>,
     term: Term,
 }
 
-impl<A: App> Clone for Leadership<A> {
+impl<A: Replicated> Clone for Leadership<A> {
     fn clone(&self) -> Self {
         Self { host: self.host.clone(), term: self.term }
     }
 }
 
-impl<A: App> Leadership<A> {
+impl<A: Replicated> Leadership<A> {
     /// The number of the term. Every later leader has a higher one, except after a restore or a recovery.
     #[must_use]
     pub const fn term(&self) -> u64 {

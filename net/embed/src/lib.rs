@@ -10,6 +10,7 @@
 //!
 //! | to | use |
 //! |---|---|
+//! | keep the state in your own database | [`Store`] |
 //! | retry safely | [`Host::execute_once`] |
 //! | react to changes | [`Host::wait_for`], [`Host::subscribe`] |
 //! | run a timer on the leader | [`Host::leadership`] |
@@ -56,6 +57,7 @@ mod members;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod status;
+pub mod store;
 
 pub use backup::LogPosition;
 pub use builder::Builder;
@@ -63,6 +65,8 @@ pub use error::{Error, ErrorKind, Remedy};
 pub use events::{Applied, Subscription};
 #[doc(inline)]
 pub use holdfast_durable::application::{Application as App, Context, RequestId};
+#[doc(inline)]
+pub use holdfast_durable::store::{OnDisk, Store};
 pub use host::Host;
 pub use leadership::Leadership;
 pub use status::{Member, Role, Status};

@@ -1,12 +1,12 @@
 //! Membership changes and leadership transfers.
 
-use crate::App;
 use crate::error::{Error, ErrorKind, Remedy};
 use crate::host::Host;
 use holdfast_durable::internal::version_of;
+use holdfast_durable::replicated::Replicated;
 use holdfast_host::internal::{AdminError, FrontEnd, Operation};
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// Adds the node `name` as a voter once it has caught up, or promotes the learner `name`. Start a new node with an
     /// empty directory, and with a member in its [`initial_members`](crate::Builder::initial_members).
     ///

@@ -8,9 +8,11 @@
 //! ```
 //!
 //! [`Simulation::of_app_with`] takes a [`Workload`] that sees replies, and [`Simulation::upgrade_from`] tests a rolling
-//! upgrade.
+//! upgrade. [`Simulation::of_store`] tests a [`Store`](crate::Store).
 
 #[doc(inline)]
 pub use holdfast_sim::check::Violation;
 #[doc(inline)]
-pub use holdfast_sim::lab::{AppHarness, Failure, Random, Report, Simulation, Workload};
+pub use holdfast_sim::lab::{
+    AppHarness, Failure, Random, Report, Simulation, StoreHarness, Workload,
+};

@@ -1,10 +1,10 @@
 //! The status and the metrics of a member.
 
-use crate::App;
 use crate::host::Host;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_durable::internal::version_of;
+use holdfast_durable::replicated::Replicated;
 use holdfast_host::internal::HostCore;
 use holdfast_host::{AsHost, clock};
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Status {
     pub not_ready: Option<String>,
     /// The members, sorted by name. A name appears twice while that member is being replaced.
     pub members: Vec<Member>,
-    /// The [`App::VERSION`] that the cluster has moved to. `None` before its first call, and while it still uses the
+    /// The [`App::VERSION`](crate::App::VERSION) that the cluster has moved to. `None` before its first call, and while it still uses the
     /// encoding of Holdfast 0.1.3, in which types must not change.
     pub version: Option<u16>,
     /// Why the cluster keeps its version, although every member runs this build. It serves meanwhile, and can be rolled
@@ -109,7 +109,7 @@ pub struct Member {
     pub name: String,
     /// Its role.
     pub role: Role,
-    /// The [`App::VERSION`] that it last announced. `None` if it has never connected, or its build announces none.
+    /// The [`App::VERSION`](crate::App::VERSION) that it last announced. `None` if it has never connected, or its build announces none.
     pub version: Option<u16>,
     /// True if this member has a connection with it, or is that member and runs.
     pub is_connected: bool,
@@ -132,7 +132,7 @@ pub enum Role {
     Learner,
 }
 
-impl<A: App> Host<A> {
+impl<A: Replicated> Host<A> {
     /// The latest status. It needs no quorum, and may lag behind a call that has just returned.
     ///
     #[doc = example!("status")]

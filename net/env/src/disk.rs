@@ -2,7 +2,7 @@
 
 use crate::simulation;
 use holdfast_disk::{Disk, RealDisk};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::path::Path;
 
 /// Opens an existing directory.
@@ -33,15 +33,28 @@ pub fn create_disk(dir: &Path) -> io::Result<RealDisk> {
     Ok(RealDisk::simulated(dir, created))
 }
 
+/// An open file that the operator provides.
+pub trait Input: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> Input for T {}
+
+/// Opens a file that the operator provides.
+///
+/// # Errors
+/// The file cannot be opened.
+pub fn open_file(path: &Path) -> io::Result<Box<dyn Input>> {
+    Ok(match simulation() {
+        Some(simulation) => Box::new(io::Cursor::new(simulation.file(path)?)),
+        None => Box::new(std::fs::File::open(path)?),
+    })
+}
+
 /// Reads at most `limit` bytes of a file that the operator provides.
 ///
 /// # Errors
 /// The file cannot be opened or read.
 pub fn read_file(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    match simulation() {
-        Some(simulation) => simulation.file(path)?.as_slice().take(limit).read_to_end(&mut bytes),
-        None => std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes),
-    }?;
+    open_file(path)?.take(limit).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

@@ -22,7 +22,7 @@ mod thread;
 mod time;
 
 #[cfg(unix)]
-pub use disk::{create_disk, open_disk, read_file};
+pub use disk::{Input, create_disk, open_disk, open_file, read_file};
 pub use executor::Executor;
 pub use simulation::{
     Accept, Connection, Pending, Reader, Simulation, Wait, Writer, simulate, simulation,

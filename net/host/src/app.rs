@@ -15,9 +15,9 @@ use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_durable::application::Application;
 use holdfast_durable::internal::{Advice, Advised, Announcement, Gate};
 use holdfast_durable::internal::{build, check_entry, check_log, required_to_join};
+use holdfast_durable::replicated::Replicated;
 use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
 use holdfast_log::RealDisk;
 use std::sync::{Arc, PoisonError, Weak};
@@ -126,7 +126,7 @@ pub(crate) struct AppRegistry<A> {
     view: View<A>,
 }
 
-impl<A: Application> AppRegistry<A> {
+impl<A: Replicated> AppRegistry<A> {
     /// Checks that this build can read the log, and announces its types.
     pub(crate) fn install(
         host: &Arc<HostCore>,
@@ -146,7 +146,7 @@ impl<A: Application> AppRegistry<A> {
     }
 }
 
-impl<A: Application> Registry for AppRegistry<A> {
+impl<A: Replicated> Registry for AppRegistry<A> {
     fn record(&self, group: u64) -> Result<Option<Bytes>, String> {
         Ok(self.view.group_record(group))
     }

@@ -14,9 +14,9 @@ use crate::tls::Security;
 use crate::wording::FrontEnd;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
-use holdfast_durable::Durable;
 use holdfast_durable::application::Application;
 use holdfast_durable::internal::{Advised, Backup, announced};
+use holdfast_durable::replicated::Replicated;
 use holdfast_log::{HomeOptions, RealDisk};
 use holdfast_socket::address::HostPort;
 use std::fmt::Display;
@@ -164,19 +164,19 @@ impl Builder {
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
-        let started = self.start_app_on(address_of(&listener)?, listener.into()).await;
+        let started = self.start_app_on::<A>(address_of(&listener)?, listener.into()).await;
         started.map_err(|advised| advised.error)
     }
 
     /// Like [`Builder::start_app`], with a listener that may be simulated. An error has its remedy as data.
     #[doc(hidden)]
-    pub async fn start_app_on<A: Application>(
+    pub async fn start_app_on<A: Replicated>(
         self,
         address: SocketAddr,
         listener: Listener,
-    ) -> Result<Host<AppMachine<A>>, Advised<HostError>> {
+    ) -> Result<Host<A::Machine>, Advised<HostError>> {
         let open = |disk: &RealDisk| {
-            let opened = Durable::<A, _>::open_advised(disk.clone());
+            let opened = A::open_machine(disk);
             opened.map_err(|advised| advised.map(|fault| fault.to_string()))
         };
         let backup = self.backup.clone().filter(|_| self.bootstraps());
@@ -184,7 +184,8 @@ impl Builder {
         let compare_interval = self.compare_interval;
         let settings = self.validate(address).map_err(HostError::from)?;
         let settings = Settings { newest_type: announced::<A>(), ..settings };
-        let host = plain::start(settings, backup, listener, open, AppRegistry::install).await?;
+        let options = plain::Options { backup, outlasts_faults: A::OUTLASTS_FAULTS };
+        let host = plain::start(settings, options, listener, open, AppRegistry::install).await?;
         holdfast_env::spawn(maintain::<A>(
             Arc::clone(&host.core),
             host.view().clone(),
@@ -208,8 +209,9 @@ impl Builder {
     ) -> Result<Host<M>, HostError> {
         let settings = self.validate(address_of(&listener)?)?;
         let open = |disk: &RealDisk| open(disk).map_err(|error| error.to_string().into());
-        let started = plain::start(settings, None, listener.into(), open, |_, _, _| Ok(())).await;
-        started.map_err(|advised| advised.error)
+        let options = plain::Options::default();
+        let started = plain::start(settings, options, listener.into(), open, |_, _, _| Ok(()));
+        started.await.map_err(|advised| advised.error)
     }
 
     fn validate(self, address: SocketAddr) -> Result<Settings, ConfigError> {

@@ -5,15 +5,19 @@ use crate::handle::state::Published;
 use crate::host_core::HostCore;
 use crate::proposer::Proposer;
 use crate::upgrade;
-use holdfast_consensus::Term;
+use bytes::Bytes;
+use holdfast_consensus::{Index, Term};
 use holdfast_durable::View;
-use holdfast_durable::application::Application;
+use holdfast_durable::internal::{expected_hash, named_compare};
+use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::sync::Arc;
 use std::time::Duration;
 
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
 /// Completes rolling upgrades, and compares the members' states at this interval, until the host stops.
-pub(crate) async fn maintain<A: Application>(
+pub(crate) async fn maintain<A: Protocol>(
     host: Arc<HostCore>,
     view: View<A>,
     interval: Option<Duration>,
@@ -47,11 +51,7 @@ pub(crate) async fn maintain<A: Application>(
     }
 }
 
-async fn compare<A: Application>(
-    host: &HostCore,
-    view: &View<A>,
-    term: Term,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+async fn compare<A: Protocol>(host: &HostCore, view: &View<A>, term: Term) -> Result<(), Failure> {
     let proposer = || Proposer::new(host, view, Some(term), host.settings.write_timeout);
     let capture = proposer().current_gate().await?.capture(host.request_id())?;
     proposer().propose(capture).await?;
@@ -59,7 +59,37 @@ async fn compare<A: Application>(
     let (started, local, nonce) = (clock::now(), view.clone(), host.request_id());
     let entry =
         env::blocking(move || local.comparison(nonce)).await.map_err(|error| error.to_string())?;
-    env::sleep(Duration::from_micros(clock::now().saturating_sub(started))).await;
-    proposer().propose(entry.ok_or("an upgrade is in progress")?).await?;
+    let took = Duration::from_micros(clock::now().saturating_sub(started));
+    let entry = match view.summary().export_hash {
+        Some((at, _)) => compare_databases(host, view, at, took).await?,
+        None => {
+            env::sleep(took).await;
+            entry.ok_or("an upgrade is in progress")?
+        }
+    };
+    proposer().propose(entry).await?;
     Ok(())
+}
+
+/// A member can lose the hash of its database in a restart, so the leader asks which hash a majority has.
+async fn compare_databases<A: Protocol>(
+    host: &HostCore,
+    view: &View<A>,
+    at: Index,
+    export_time: Duration,
+) -> Result<Bytes, Failure> {
+    let proposer = Proposer::new(host, view, None, host.settings.write_timeout + 2 * export_time);
+    let answers = upgrade::collect(host, view, &proposer, at).await?;
+    for (build, hash) in &answers {
+        if let Err(why) = hash {
+            tracing::warn!("the database of {} is not compared: {why}", build.name);
+        }
+    }
+    let hashes = Vec::from_iter(answers.iter().map(|(_, hash)| hash.clone().ok()));
+    let is_majority = |positions: &[usize]| {
+        proposer.is_majority(|member| positions.iter().any(|at| answers[*at].0.member == member))
+    };
+    let expected =
+        expected_hash(&hashes, is_majority).ok_or("no majority has exported its database")?;
+    Ok(named_compare(at, expected, host.request_id()))
 }

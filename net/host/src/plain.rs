@@ -9,9 +9,9 @@ use crate::peer::Listener;
 use crate::restore::{BackupFile, HostDirectory};
 use crate::runner::RealLog;
 use crate::startup::Startup;
-use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{LogId, Micros};
 use holdfast_durable::internal::{Advice, Advised};
 use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
@@ -23,6 +23,14 @@ const CACHE_BYTES: usize = 4 << 20;
 
 type Prepare<M> =
     fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog) -> Result<(), Advised<String>>;
+
+/// What an application adds to the settings of its host.
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) backup: Option<BackupFile>,
+    /// A failing state machine is reopened for as long as it takes.
+    pub(crate) outlasts_faults: bool,
+}
 
 /// Stops a host whose start is cancelled, because no handle to it would exist.
 struct StopOnDrop<'a>(Option<&'a HostCore>);
@@ -38,7 +46,7 @@ impl Drop for StopOnDrop<'_> {
 /// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
 pub(crate) async fn start<M: StateMachine>(
     settings: Settings,
-    backup: Option<BackupFile>,
+    Options { backup, outlasts_faults }: Options,
     listener: Listener,
     open: impl FnOnce(&RealDisk) -> Result<M, Advised<String>> + Send + 'static,
     prepare: Prepare<M>,
@@ -69,7 +77,7 @@ pub(crate) async fn start<M: StateMachine>(
             // The caller has cancelled the start.
             return Ok(());
         }
-        run(startup, listener, home, machine).await.inspect_err(|error| {
+        run(startup, listener, outlasts_faults, home, machine).await.inspect_err(|error| {
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
             }
@@ -93,6 +101,7 @@ pub(crate) async fn start<M: StateMachine>(
 async fn run<M: StateMachine>(
     startup: Startup,
     listener: Listener,
+    outlasts_faults: bool,
     mut directory: HostDirectory,
     machine: M,
 ) -> Result<(), HostError> {
@@ -104,6 +113,9 @@ async fn run<M: StateMachine>(
     let (mut machine, disk) = (machine, startup.disk.clone());
     let mut config = startup.host.settings.replica(identity.member);
     config.core.cache_bytes = CACHE_BYTES;
+    if outlasts_faults {
+        config.store_retry = Micros::MAX;
+    }
     let seed = clock::random_u64().map_err(HostError::Random)?;
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
     let host = Arc::clone(&startup.host);

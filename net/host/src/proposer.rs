@@ -14,8 +14,9 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::quorum::reached;
 use holdfast_consensus::{Index, MemberId, Term};
-use holdfast_durable::application::{Application, RequestId};
+use holdfast_durable::application::RequestId;
 use holdfast_durable::internal::{self as entry, Gate, Reading, Rejection, can_be_asked};
+use holdfast_durable::protocol::Protocol;
 use holdfast_durable::{View, decode_reply};
 use holdfast_env as env;
 use std::sync::atomic::Ordering;
@@ -32,7 +33,7 @@ pub struct Proposer<'a, A> {
     deadline: Duration,
 }
 
-impl<'a, A: Application> Proposer<'a, A> {
+impl<'a, A: Protocol> Proposer<'a, A> {
     /// With a `term`, entries are appended only if this member leads that term.
     #[must_use]
     pub fn new(
@@ -113,12 +114,16 @@ impl<'a, A: Application> Proposer<'a, A> {
     }
 
     pub(crate) fn require_majority_without(&self, absent: &[MemberId]) -> Result<(), CallError> {
-        let published = self.host.primary.state.get();
-        let is_present = |member: MemberId| u64::from(!absent.contains(&member));
-        match &published.replica {
-            Some(replica) if reached(&replica.membership, is_present) == 1 => Ok(()),
-            _ => Err(CallError::Rejected(Refusal::Busy)),
+        match self.is_majority(|member| !absent.contains(&member)) {
+            true => Ok(()),
+            false => Err(CallError::Rejected(Refusal::Busy)),
         }
+    }
+
+    pub(crate) fn is_majority(&self, counts: impl Fn(MemberId) -> bool) -> bool {
+        let published = self.host.primary.state.get();
+        let weight = |member: MemberId| u64::from(counts(member));
+        published.replica.as_ref().is_some_and(|replica| reached(&replica.membership, weight) == 1)
     }
 
     async fn reading(&self, build: &MemberBuild, entry: &Bytes) -> Result<Reading, CallError> {

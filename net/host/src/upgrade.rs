@@ -6,13 +6,14 @@ use crate::admin::ask;
 use crate::clock;
 use crate::error::CallError;
 use crate::host_core::HostCore;
+use crate::membership::MemberBuild;
 use crate::proposer::{Proposer, barrier};
 use crate::question::{Answer, Question};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::View;
-use holdfast_durable::application::Application;
 use holdfast_durable::internal::{Trial, can_be_asked, judge};
+use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const TURN: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Moves the cluster to this build whenever that is due. The states must be equal only if the application `is_compared`.
-pub(crate) async fn run<A: Application>(host: &HostCore, view: &View<A>, is_compared: bool) {
+pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, is_compared: bool) {
     let mut retry_at = clock::instant();
     let mut fresh_after = None;
     loop {
@@ -53,7 +54,7 @@ pub(crate) async fn run<A: Application>(host: &HostCore, view: &View<A>, is_comp
 
 /// Returns false if the upgrade is withheld. A trial after the index `fresh_after` is recent enough to be judged. That
 /// outlasts an attempt, because a migration may take longer than any timeout.
-async fn attempt<A: Application>(
+async fn attempt<A: Protocol>(
     host: &HostCore,
     view: &View<A>,
     proposer: &Proposer<'_, A>,
@@ -77,6 +78,7 @@ async fn attempt<A: Application>(
     };
     *fresh_after = None;
     let trials = collect(host, view, proposer, at).await?;
+    let trials = Vec::from_iter(trials.into_iter().map(|(build, trial)| (build.name, trial)));
     if let Err(why) = judge(&trials, is_compared) {
         if view.withhold_upgrade(Some(why.clone())).as_ref() != Some(&why) {
             tracing::error!("the cluster keeps its version: {why}");
@@ -90,14 +92,14 @@ async fn attempt<A: Application>(
     Ok(true)
 }
 
-/// The trials of the members. It waits for a majority, and gives the others half of the time. A member has no trial if it
+/// The trials of the members, or the hashes of their databases. It waits for a majority, and gives the others half of the time. A member has no trial if it
 /// runs a later build or Holdfast 0.1.4, or has installed a snapshot in place of that entry.
-async fn collect<A: Application>(
+pub(crate) async fn collect<A: Protocol>(
     host: &HostCore,
     view: &View<A>,
     proposer: &Proposer<'_, A>,
     at: Index,
-) -> Result<Vec<(String, Trial)>, CallError> {
+) -> Result<Vec<(MemberBuild, Trial)>, CallError> {
     let me = host.peers.me().member;
     let patience = proposer.remaining() / 2;
     let mut trials = Vec::new();
@@ -110,7 +112,7 @@ async fn collect<A: Application>(
                 false => ask(host, build.member, Question::Trial(at), proposer.remaining()).await,
             };
             match answer {
-                Some(Answer::Trial(trial)) => trials.extend(trial.map(|trial| (build.name, trial))),
+                Some(Answer::Trial(trial)) => trials.extend(trial.map(|trial| (build, trial))),
                 _ => awaited.push(build),
             }
         }
@@ -128,8 +130,14 @@ async fn collect<A: Application>(
     }
 }
 
-/// This member's answer about the trial at an index.
-pub(crate) fn trial_at<A: Application>(view: &View<A>, at: Index) -> Answer {
+/// This member's answer about the trial or the capture at an index.
+pub(crate) fn trial_at<A: Protocol>(view: &View<A>, at: Index) -> Answer {
     let mut summary = view.summary();
-    if summary.applied < at { Answer::Later } else { Answer::Trial(summary.trials.remove(&at)) }
+    match summary.export_hash {
+        _ if summary.applied < at => Answer::Later,
+        Some((index, hash)) if index == at => {
+            hash.map_or(Answer::Later, |hash| Answer::Trial(Some(hash)))
+        }
+        _ => Answer::Trial(summary.trials.remove(&at)),
+    }
 }

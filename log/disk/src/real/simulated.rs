@@ -18,6 +18,24 @@ impl RealDisk {
         Self { root, dir_id, watch: None, memory: Some(memory), is_exclusive: false }
     }
 
+    /// True if the files are in memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_simulated(&self) -> bool {
+        self.memory.is_some()
+    }
+
+    /// A disk rooted at an existing directory of this one.
+    ///
+    /// # Errors
+    /// As [`RealDisk::open`].
+    #[doc(hidden)]
+    pub fn subdirectory(&self, dir: &str) -> io::Result<Self> {
+        let Some(memory) = &self.memory else { return Self::open(self.path(dir)?) };
+        memory.is_dir(dir)?;
+        Ok(Self::simulated(self.root.join(dir), memory.within(dir)?))
+    }
+
     /// The inode number of a regular file. It is reused after the file is removed.
     ///
     /// # Errors

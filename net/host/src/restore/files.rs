@@ -215,17 +215,35 @@ pub(super) fn seed(
 ) -> Result<(), HostError> {
     let (index, files) = (restored_index(backup.last.index, now_ms), home.log().snapshots());
     let publish = || {
-        let snapshot = backup.into_snapshot(index, membership);
-        let (meta, content) = snapshot.map_err(|error| StoreFault::Snapshot(error.to_string()))?;
-        let mut file = files.create(&meta)?;
-        for chunk in content.chunks(SNAPSHOT_CHUNK_MAX) {
-            file.put_chunk(file.offset(), chunk)?;
-        }
-        files.publish(file)
+        let (meta, write) = backup.into_snapshot(index, membership);
+        let mut chunks = Chunks { file: files.create(&meta)?, fault: None };
+        let written = write(&mut chunks).map_err(|error| StoreFault::Snapshot(error.to_string()));
+        chunks.fault.map_or(written, Err)?;
+        files.publish(chunks.file)
     };
     let snapshot = publish()
         .map_err(|fault| HomeError::Disk(format!("cannot store the restored state: {fault}")))?;
     Ok(home.bootstrap_from_snapshot(cluster, epoch, &snapshot)?)
+}
+
+/// Writes a stream to a snapshot.
+struct Chunks<F> {
+    file: F,
+    fault: Option<StoreFault>,
+}
+
+impl<F: SnapshotSink> io::Write for Chunks<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = &bytes[..bytes.len().min(SNAPSHOT_CHUNK_MAX)];
+        match self.file.put_chunk(self.file.offset(), chunk) {
+            Ok(()) => Ok(chunk.len()),
+            Err(fault) => Err(io::Error::other(self.fault.get_or_insert(fault).clone())),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// True if there is a file, folder or link at `path`.

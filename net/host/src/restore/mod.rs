@@ -19,7 +19,7 @@ use crate::config::wrong;
 use crate::error::HostError;
 use files::{RECOVERY, exists, lock, seed};
 use holdfast_consensus::{ClusterId, Membership, Recovered};
-use holdfast_durable::internal::{Advised, Backup};
+use holdfast_durable::internal::{Advised, Backup, Input};
 use holdfast_log::startup::Directory;
 use holdfast_log::{DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole};
 use std::io;
@@ -31,15 +31,15 @@ const INCOMPLETE: &str = "restore.incomplete";
 /// A backup that is read only if the directory is empty.
 pub(crate) struct BackupFile {
     pub(crate) path: PathBuf,
-    pub(crate) load: fn(&[u8]) -> Result<Backup, Advised<String>>,
+    pub(crate) load: fn(Box<dyn Input>) -> Result<Backup, Advised<String>>,
 }
 
 impl BackupFile {
     pub(crate) fn read(&self) -> Result<Backup, Advised<HostError>> {
-        let bytes = holdfast_env::read_file(&self.path, u64::MAX).map_err(|error| {
+        let file = holdfast_env::open_file(&self.path).map_err(|error| {
             format!("cannot be read: {error}; correct the path, or remove the setting to join an existing cluster")
         });
-        let backup = bytes.map_err(Advised::from).and_then(|bytes| (self.load)(&bytes));
+        let backup = file.map_err(Advised::from).and_then(|file| (self.load)(Box::new(file)));
         let invalid = |why| wrong("restore_from", format!("{} {why}", self.path.display())).into();
         backup.map_err(|advised| advised.map(invalid))
     }

@@ -1,5 +1,6 @@
 //! The steps of a [recovery](super::sequence) for an application.
 
+use super::export;
 use super::files::{IMAGE, RECORD_MAX, RECOVERY};
 use super::files::{exists, failed, lock, preview, rejected, seed};
 use super::sequence::{self, Recovery};
@@ -7,25 +8,23 @@ use crate::error::HostError;
 use crate::rivals::{RESTORED, Source};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
-use holdfast_durable::Durable;
-use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Advised, Backup, HAS_GROUPS, check_log};
+use holdfast_durable::internal::{Advised, Backup, Cursor, HAS_GROUPS, check_log};
+use holdfast_durable::replicated::Replicated;
 use holdfast_log::restore::{install_snapshot, replay};
-use holdfast_log::{DataDir, Disk, HomeOptions, Overlay, RealDisk, inspect, whole};
+use holdfast_log::{DataDir, Disk, HomeOptions, Mode, RealDisk, inspect, whole};
 use std::error::Error;
 use std::io;
 use std::marker::PhantomData;
 
 const USE_ANOTHER: &str = "recover another member, or restore a backup";
 
-/// The state after every entry of a log. Any of them may have been acknowledged, and no quorum is left to ask.
-type LastState<A> = Durable<A, Overlay<RealDisk>>;
-
-/// Reads a locked directory without changing it.
-fn last_state<A: Application>(
+/// Returns the state after every entry of the log. Any of them may have been acknowledged, and no quorum is left to ask.
+///
+/// It reads a locked directory without changing the member's files.
+fn last_state<A: Replicated>(
     disk: &RealDisk,
     options: &HomeOptions,
-) -> Result<(LastState<A>, Source), Advised<HostError>> {
+) -> Result<(A::Preview, Source), Advised<HostError>> {
     if inspect::identity(disk).map_err(HostError::from)?.is_none() {
         return Err(
             rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")).into()
@@ -41,7 +40,7 @@ fn last_state<A: Application>(
             return Err(format!("its member is fenced: {why}").into());
         }
         let mut state =
-            LastState::<A>::open_advised(overlay).inspect_err(|error| advice = error.advice)?;
+            A::open_preview(disk, overlay).inspect_err(|error| advice = error.advice)?;
         recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
         let mut last = recovered.last.index;
         check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
@@ -77,7 +76,7 @@ fn last_state<A: Application>(
 }
 
 /// Returns the last entry that [`recover`] would keep. It changes nothing.
-pub fn last_entry<A: Application>(
+pub fn last_entry<A: Replicated>(
     disk: &RealDisk,
     options: &HomeOptions,
 ) -> Result<LogId, Advised<HostError>> {
@@ -89,7 +88,7 @@ pub fn last_entry<A: Application>(
 }
 
 /// Makes a stopped member the only voter of the random recovery epoch `epoch`. Returns the last entry that it had.
-pub fn recover<A: Application>(
+pub fn recover<A: Replicated>(
     disk: &RealDisk,
     options: &HomeOptions,
     epoch: u64,
@@ -110,7 +109,7 @@ struct Steps<'a, A> {
     app: PhantomData<A>,
 }
 
-impl<A: Application> Recovery for Steps<'_, A> {
+impl<A: Replicated> Recovery for Steps<'_, A> {
     type Record = Source;
     type Image = Backup;
     type Outcome = LogId;
@@ -118,8 +117,7 @@ impl<A: Application> Recovery for Steps<'_, A> {
 
     fn save(&mut self, disk: &RealDisk) -> Result<Source, Self::Error> {
         let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
-        let write = || disk.replace_private(IMAGE, &state.view().image()?);
-        write().map_err(&failed)?;
+        export::replace(&state.view(), disk, IMAGE, &format!("{IMAGE}.new")).map_err(&failed)?;
         // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
         let earlier = whole::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
         Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
@@ -149,8 +147,8 @@ impl<A: Application> Recovery for Steps<'_, A> {
     }
 }
 
-fn saved_state<A: Application>(disk: &RealDisk) -> Result<Backup, Advised<HostError>> {
-    let image = whole::read(disk, IMAGE, u64::MAX).map_err(failed(disk))?;
+fn saved_state<A: Replicated>(disk: &RealDisk) -> Result<Backup, Advised<HostError>> {
+    let image = disk.open(IMAGE, Mode::Read).map_err(failed(disk))?;
     let unfinished = |why| rejected(disk, format!("has an unfinished recovery, but {IMAGE} {why}"));
-    Backup::load::<A>(&image.unwrap_or_default()).map_err(|advised| advised.map(unfinished))
+    Backup::load::<A>(Box::new(Cursor::from(image))).map_err(|advised| advised.map(unfinished))
 }

@@ -134,7 +134,8 @@ fn interrupted_restore_leaves_an_empty_or_a_restored_member() {
         }
         let Recovered { last, snapshot, .. } = directory.recovered();
         assert_eq!((last, snapshot), (LogId::default(), None));
-        directory.backup = Some(Backup::load::<List>(&bytes).unwrap());
+        directory.backup =
+            Some(Backup::load::<List>(Box::new(std::io::Cursor::new(bytes.clone()))).unwrap());
         directory.create(CLUSTER, first_epoch(CLUSTER, &first), first.clone()).map(|()| true)
     };
     let check = |disk: &MemDisk, is_done: bool| {
@@ -199,7 +200,7 @@ fn additional_groups_are_rejected() {
     for error in [
         export(&view, &real(&disk), "backup", 1).unwrap_err().to_string(),
         recover::<List>(&real(&disk), &options(7), 70, 0).unwrap_err().to_string(),
-        Backup::load::<List>(&bytes).err().unwrap().error,
+        Backup::load::<List>(Box::new(std::io::Cursor::new(bytes))).err().unwrap().error,
     ] {
         assert!(error.contains("additional Raft groups"), "{error}");
     }

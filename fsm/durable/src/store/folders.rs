@@ -1,0 +1,157 @@
+//! The folders of a member's databases.
+//!
+//! A new database is built in `staged`, closed, and renamed to `database-N`. The highest number is the live one.
+//! Invariant: a folder has a number only while it holds a complete database with its notes.
+
+use super::Directory;
+use crate::checkpoint::{DIRECTORY, make_directory};
+use holdfast_disk::{Disk, DiskFile, Mode, RealDisk};
+use std::io;
+
+const DATABASE_PREFIX: &str = "database-";
+/// Holds the copy on which a recovery works.
+const PREVIEW: &str = "store/preview";
+const COPY_BYTES: usize = 1 << 20;
+
+pub(super) struct Folders {
+    pub(super) disk: RealDisk,
+    /// The directory that contains them.
+    root: &'static str,
+}
+
+impl Folders {
+    /// The member's own folders. It removes what an interrupted recovery has left.
+    pub(super) fn open(disk: &RealDisk) -> io::Result<Self> {
+        make_directory(disk)?;
+        remove_tree(disk, PREVIEW)?;
+        Ok(Self { disk: disk.clone(), root: DIRECTORY })
+    }
+
+    /// A copy of the live database, which is removed when this value is dropped.
+    pub(super) fn copy(disk: &RealDisk) -> io::Result<Self> {
+        let original = Self::open(disk)?;
+        let copy = Self { disk: disk.clone(), root: PREVIEW };
+        disk.make_private_dir(PREVIEW)?;
+        if let Some(number) = original.numbers()?.pop() {
+            copy_tree(disk, &original.path(number), &copy.path(number))?;
+        }
+        Ok(copy)
+    }
+
+    fn path(&self, number: u64) -> String {
+        format!("{}/{DATABASE_PREFIX}{number}", self.root)
+    }
+
+    fn staged(&self) -> String {
+        format!("{}/staged", self.root)
+    }
+
+    /// In ascending order.
+    fn numbers(&self) -> io::Result<Vec<u64>> {
+        let number = |name: &String| name.strip_prefix(DATABASE_PREFIX)?.parse().ok();
+        let mut numbers = Vec::from_iter(self.disk.list(self.root)?.iter().filter_map(number));
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    /// The live database, with the name of the member's own folder for messages.
+    pub(super) fn live(&self) -> io::Result<Option<(Directory, String)>> {
+        // A process that was killed may have renamed the folder without syncing the directory.
+        self.disk.sync_dir(self.root)?;
+        let Some(number) = self.numbers()?.pop() else { return Ok(None) };
+        let directory = Directory(self.disk.subdirectory(&self.path(number))?);
+        Ok(Some((directory, format!("{DIRECTORY}/{DATABASE_PREFIX}{number}"))))
+    }
+
+    /// Creates an empty folder for a new database.
+    pub(super) fn stage(&self) -> io::Result<Directory> {
+        self.remove_staged()?;
+        self.disk.make_private_dir(&self.staged())?;
+        self.disk.subdirectory(&self.staged()).map(Directory)
+    }
+
+    pub(super) fn remove_staged(&self) -> io::Result<()> {
+        remove_tree(&self.disk, &self.staged())
+    }
+
+    /// Makes the staged database the live one. It must be synced and closed.
+    pub(super) fn promote(&self) -> io::Result<()> {
+        // Not every database syncs the names of its files.
+        sync_names(&self.disk, &self.staged())?;
+        let number = self.numbers()?.pop().unwrap_or(0) + 1;
+        self.disk.rename(&self.staged(), &self.path(number))?;
+        self.disk.sync_dir(self.root)
+    }
+
+    /// Removes every database except the live one, which must have opened.
+    pub(super) fn remove_replaced(&self) -> io::Result<()> {
+        self.remove_staged()?;
+        for number in self.numbers()?.into_iter().rev().skip(1) {
+            self.disk.rename(&self.path(number), &self.staged())?;
+            self.disk.sync_dir(self.root)?;
+            self.remove_staged()?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Folders {
+    fn drop(&mut self) {
+        if self.root == PREVIEW {
+            // If this fails, the next start or recovery removes the copy, or reports why it cannot.
+            drop(remove_tree(&self.disk, PREVIEW));
+        }
+    }
+}
+
+/// Removes a file, or a directory with its content, if it exists.
+pub(super) fn remove_tree(disk: &RealDisk, path: &str) -> io::Result<()> {
+    match disk.is_dir(path) {
+        Ok(true) => {
+            for name in disk.list(path)? {
+                remove_tree(disk, &format!("{path}/{name}"))?;
+            }
+            disk.sync_dir(path)?;
+            disk.remove_dir(path)
+        }
+        Ok(false) => disk.unlink(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn sync_names(disk: &RealDisk, path: &str) -> io::Result<()> {
+    if !disk.is_dir(path)? {
+        return Ok(());
+    }
+    for name in disk.list(path)? {
+        sync_names(disk, &format!("{path}/{name}"))?;
+    }
+    disk.sync_dir(path)
+}
+
+/// Copies a file or a directory. Long runs of zeros become holes, because some databases have large sparse files.
+fn copy_tree(disk: &RealDisk, from: &str, to: &str) -> io::Result<()> {
+    if disk.is_dir(from)? {
+        disk.make_private_dir(to)?;
+        for name in disk.list(from)? {
+            copy_tree(disk, &format!("{from}/{name}"), &format!("{to}/{name}"))?;
+        }
+        return Ok(());
+    }
+    let source = disk.open(from, Mode::Read)?;
+    let target = disk.create_private(to)?;
+    let len = source.len()?;
+    let mut block = Vec::new();
+    for offset in (0..len).step_by(COPY_BYTES) {
+        block.resize(
+            usize::try_from(len - offset).map_or(COPY_BYTES, |left| left.min(COPY_BYTES)),
+            0,
+        );
+        source.read_at(offset, &mut block)?;
+        if block.iter().any(|byte| *byte != 0) {
+            target.write_at(offset, &block)?;
+        }
+    }
+    target.set_len(len)
+}
