@@ -30,6 +30,7 @@ pub const MARKS: &[&str] = &[
     "embedded-fenced-write",
     "embedded-members-changed",
     "embedded-restored",
+    "embedded-store",
     "embedded-upgraded",
     "embedded-write",
     "election-inside-a-wait",

@@ -24,6 +24,8 @@ const LAGS: &[(&str, u64)] =
 pub(crate) struct Setup {
     /// The machines run embedded hosts in place of nodes.
     pub(crate) is_embedded: bool,
+    /// Those hosts keep their state in a store, unless they run the build with the older trait.
+    pub(crate) has_store: bool,
     /// Determines latencies, the order of tasks and the nodes' random numbers.
     pub(crate) seed: u64,
     /// Consecutive seeds have consecutive turns, so that rare situations can rotate among them.
@@ -102,18 +104,18 @@ impl Setup {
         let plan = Plan::draw(choices, turn);
         let nodes = nodes(choices, plan);
         let disks = Disks::draw(choices, plan, nodes);
-        let (stretch, duration) = length(choices, plan);
+        let (stretch, duration) = length(choices, plan, disks);
         let filling = FILLING * disks.percent / 100;
         let is_large = choices.chance("large", if disks.are_small() { 0 } else { 150 });
         let used = used(choices, plan, disks, &focus);
         let (snapshot_entries, kept_entries, snapshot_policy) = snapshots(choices, plan);
-        let segment_kib = choices.choose("segment-kib", (64, 1024), &[64, 64, 64, 256]);
         let distances: &[_] = if plan.is("distance") { &[40_000, 110_000, 110_000] } else { &[0] };
         Self {
             seed: choices.bits("seed"),
             turn,
             plan,
             is_embedded: plan.is("embedded"),
+            has_store: plan.is("embedded") && choices.chance("store", 500),
             nodes,
             machines: nodes.max(3) + 1,
             stretch,
@@ -145,7 +147,7 @@ impl Setup {
                 choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
             ),
             distance: choices.choose("distance-micros", (0, SECOND), distances),
-            segment_bytes: segment_kib << 10,
+            segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 64, 256]) << 10,
             is_large,
             has_waits: choices.chance("waits", 650),
             wait_fault: waits::FAULTS[choices.among("wait-fault", waits::FAULTS)].0,
@@ -172,6 +174,8 @@ impl Setup {
 
     /// Adapts the hardware and the focus to the disks and the plan.
     fn adapt(mut self) -> Self {
+        // The final checks and the plans after them use every entry type.
+        self.upgrade_at = self.upgrade_at.min(self.duration - SECOND);
         if self.disks.are_small() {
             self.segment_bytes = 64 << 10;
             self.cache_kib = 256;
@@ -257,11 +261,13 @@ fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
 }
 
 /// Returns the stretch and the duration.
-fn length(choices: &mut Choices, plan: Plan) -> (u64, Micros) {
+fn length(choices: &mut Choices, plan: Plan, disks: Disks) -> (u64, Micros) {
     let (stretches, seconds): (&[_], &[_]) = match plan.stage {
         _ if plan.is("embedded") => (&[1], &[5]),
         // The workload must outlast a replacement, or a backup and the moves after it.
         _ if plan.is("wiped-founder") || plan.is("import") => (&[1], &[7, 5]),
+        // The bulk client keeps its pace, so more time would be more work.
+        Stage::Never if disks.percent > 0 => (&[1], &[4]),
         Stage::Never => (&[1, 1, 1, 3], &[6, 4, 4]),
         Stage::UnderLoad | Stage::Disaster => (&[1], &[4, 3, 3]),
         Stage::Idle => (&[1], &[2]),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_durable::application::{Application, RequestId};
 use holdfast_durable::internal::{self, Announcement, Gate, Reading, decode_command, encode_named};
+use holdfast_durable::protocol::Protocol;
 use holdfast_durable::{Durable, View, decode_reply};
 use holdfast_log::MemDisk;
 use std::fmt::Debug;
@@ -33,17 +34,45 @@ where
     }
 
     fn encode(&self, command: &A::Command, request_id: u128) -> Bytes {
-        encode_named::<A>(command, None, request_id)
-            .unwrap_or_else(|e| panic!("cannot encode {command:?}: {e}"))
+        encode::<A>(command, request_id)
     }
 
     fn decode(&self, reply: &[u8]) -> A::Reply {
-        decode_reply::<A>(reply).unwrap_or_else(|e| panic!("cannot decode a reply: {e}"))
+        decode::<A>(reply)
     }
 
     fn is_command(&self, entry: &[u8]) -> bool {
         decode_command::<A>(entry).is_some()
     }
+}
+
+pub(super) fn encode<A: Protocol<Command: Debug>>(command: &A::Command, request_id: u128) -> Bytes {
+    encode_named::<A>(command, None, request_id)
+        .unwrap_or_else(|e| panic!("cannot encode {command:?}: {e}"))
+}
+
+pub(super) fn decode<A: Protocol>(reply: &[u8]) -> A::Reply {
+    decode_reply::<A>(reply).unwrap_or_else(|e| panic!("cannot decode a reply: {e}"))
+}
+
+/// A harness whose entries are those of a host.
+pub(super) trait Hosted: Harness {
+    type Protocol: Protocol;
+
+    /// See [`Release::is_compared`].
+    const IS_COMPARED: bool;
+    /// See [`Release::needs_initial`].
+    const NEEDS_INITIAL: bool;
+}
+
+impl<A: Application> Hosted for AppHarness<A>
+where
+    Self: Harness,
+{
+    type Protocol = A;
+
+    const IS_COMPARED: bool = A::IS_COMPARED;
+    const NEEDS_INITIAL: bool = false;
 }
 
 /// A command as a host proposes it.
@@ -71,6 +100,8 @@ pub(super) trait Release: AnyHarness {
     fn announced(&self) -> Announcement;
     /// Whether its host compares the members' states.
     fn is_compared(&self) -> bool;
+    /// Whether it has no state before the [initial](Self::initial) entry.
+    fn needs_initial(&self) -> bool;
     /// The entry that records the initial state.
     fn initial(&self, nonce: u128) -> Bytes;
     /// Its answer to the question whether it reads an entry.
@@ -89,16 +120,17 @@ pub(super) trait Release: AnyHarness {
     fn perform(&self, known: Knowledge, duty: Duty, nonce: u128) -> Option<Bytes>;
 }
 
-impl<A: Application> Release for AppHarness<A>
-where
-    Self: Harness,
-{
+impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
     fn announced(&self) -> Announcement {
         (internal::build::<A>(), internal::announced::<A>())
     }
 
     fn is_compared(&self) -> bool {
-        A::IS_COMPARED
+        H::IS_COMPARED
+    }
+
+    fn needs_initial(&self) -> bool {
+        H::NEEDS_INITIAL
     }
 
     fn initial(&self, nonce: u128) -> Bytes {

@@ -27,7 +27,8 @@
 //!     .run();
 //! ```
 //!
-//! [`Simulation::of_app`] takes an [`Application`](holdfast_durable::application::Application) or an [`App`]. For any other
+//! [`Simulation::of_app`] takes an [`Application`](holdfast_durable::application::Application) or an [`App`], and
+//! [`Simulation::of_store`] a [`Store`](holdfast_durable::store::Store). For any other
 //! [`StateMachine`](holdfast_consensus::traits::StateMachine), implement [`Harness`] and call
 //! [`Simulation::new`].
 //!
@@ -63,10 +64,14 @@ mod diagnosis;
 mod erased;
 mod failure;
 mod harness;
+#[cfg(unix)]
+mod journaled;
 mod oracle;
 mod reference;
 mod search;
 mod simulation;
+#[cfg(unix)]
+mod store;
 pub(crate) mod subject;
 mod upgrade;
 
@@ -75,4 +80,9 @@ pub use failure::Failure;
 pub use harness::{Harness, Random, Workload};
 pub use holdfast_durable::App;
 pub use holdfast_log::MemDisk;
+#[cfg(unix)]
+#[doc(hidden)]
+pub use journaled::Journaled;
 pub use simulation::{Report, Simulation};
+#[cfg(unix)]
+pub use store::StoreHarness;

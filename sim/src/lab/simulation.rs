@@ -1,5 +1,6 @@
 //! The builder of a simulation.
 
+use super::app::Release;
 use super::erased::{AnyWorkload, Command, Stateless, Value, restored};
 use super::search::{Effort, Search};
 use super::subject::{Model, Specification};
@@ -70,7 +71,7 @@ impl Simulation<Infallible> {
     where
         A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
-        Simulation::new(AppHarness(PhantomData), workload).hosted()
+        Simulation::new(AppHarness(PhantomData), workload).hosted(AppHarness::<A>(PhantomData))
     }
 
     /// Like [`Simulation::of_app`], with a workload that has state and sees replies.
@@ -80,7 +81,8 @@ impl Simulation<Infallible> {
     where
         A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
-        Simulation::with_workload(AppHarness(PhantomData), workload).hosted()
+        Simulation::with_workload(AppHarness(PhantomData), workload)
+            .hosted(AppHarness::<A>(PhantomData))
     }
 }
 
@@ -88,11 +90,6 @@ impl<A> Simulation<AppHarness<A>>
 where
     A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
 {
-    fn hosted(mut self) -> Self {
-        self.specification.app = Some(Rc::new(AppHarness::<A>(PhantomData)));
-        self
-    }
-
     /// Starts each cluster with the version `Old`, and upgrades it node by node.
     ///
     /// The workload, the invariants and the model use the types of the new version, but the cluster starts
@@ -133,6 +130,12 @@ impl<H: Harness> Simulation<H> {
             new_model: None,
         };
         Self { search: Search::default(), specification, harness: PhantomData }
+    }
+
+    /// Adds what a host does: request ids, the initial entry and comparisons.
+    pub(super) fn hosted(mut self, release: impl Release + 'static) -> Self {
+        self.specification.app = Some(Rc::new(release));
+        self
     }
 
     /// Adds a condition that must hold after every committed entry.

@@ -120,6 +120,10 @@ impl Embedded {
         self.upgrade.as_ref().filter(|upgrade| upgrade.old_processes.contains(&node))
     }
 
+    fn needs_initial(&self) -> bool {
+        self.specification.app.as_ref().is_some_and(|app| app.needs_initial())
+    }
+
     fn oracle_of(&self, node: usize) -> &Oracle {
         self.old_on(node).map_or(&self.oracle, |upgrade| &upgrade.oracle)
     }
@@ -195,6 +199,7 @@ impl Embedded {
         }
         match first {
             Some(first) => self.check_retry(index, first),
+            None if self.initial.is_none() && self.needs_initial() => Ok(()),
             None => self.check_specification(entry.id, typed.as_deref()),
         }
     }
@@ -379,6 +384,7 @@ impl Subject for Embedded {
         // With one version the record changes no state, so it can be left out.
         let fits = |app: &Rc<dyn Release>| app.initial(0).len() <= LARGEST_COMMAND;
         let records = self.upgrade.is_some()
+            || self.needs_initial()
             || self.specification.app.as_ref().is_some_and(fits) && choices.chance("records", 1000);
         self.initial = (!records).then_some(Index(0));
         choices.leave();

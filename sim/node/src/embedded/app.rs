@@ -2,9 +2,10 @@
 
 use crate::check::broken;
 use crate::world::world;
-use holdfast::{App, Context};
+use holdfast::{App, Context, OnDisk};
 use holdfast_consensus::{Body, Entry, Membership};
 use holdfast_durable::internal::decode_command;
+use holdfast_sim::lab::Journaled;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,9 @@ pub(super) struct Data {
 
 impl Default for Data {
     fn default() -> Self {
-        let origin = world().current_machine().map(|it| it.number);
+        let world = world();
+        // A store has no `Default` that the cluster records.
+        let origin = world.current_machine().filter(|_| !world.setup.has_store).map(|it| it.number);
         Self { origin, versions: Vec::new(), ids: Vec::new() }
     }
 }
@@ -60,9 +63,18 @@ impl Data {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Versioned<const V: u16>(Data, Vec<bool>);
 
+/// The same build on a store.
+pub(super) type Stored<const V: u16> = OnDisk<Journaled<Versioned<V>>>;
+
 impl<const V: u16> std::borrow::Borrow<Data> for Versioned<V> {
     fn borrow(&self) -> &Data {
         &self.0
+    }
+}
+
+impl<const V: u16> std::borrow::Borrow<Data> for Stored<V> {
+    fn borrow(&self) -> &Data {
+        &self.state().0
     }
 }
 

@@ -8,7 +8,8 @@ use crate::world::World;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::process::PEER_PORT;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use holdfast::{App, Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
+use holdfast::store::Replicated;
+use holdfast::{Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
 use holdfast_durable::internal::version_of;
 use holdfast_host::{AppMachine, CallError, internal::Listener};
 use std::{any::Any, borrow, cell::RefCell, time::Duration};
@@ -30,16 +31,16 @@ fn timeout(call: Slot) -> Duration {
     Duration::from_millis(call.pick("timeout", &[1_000, 1_000, 30, 100, 400, 1_500, 4_000]))
 }
 
-struct Member<'a, A: App> {
+struct Member<'a, A: Replicated> {
     world: &'a World,
     machine: &'a Machine,
     host: Host<A>,
-    inner: holdfast_host::Host<AppMachine<A>>,
+    inner: holdfast_host::Host<A::Machine>,
     /// Its latest term, which may have ended.
     leadership: RefCell<Option<Leadership<A>>>,
 }
 
-pub(super) async fn run<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>>(
+pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>>(
     world: &World,
     machine: &Machine,
     peers: Listener,
@@ -98,9 +99,15 @@ pub(super) async fn run<A: App<Command = Append, Reply = usize> + borrow::Borrow
     end
 }
 
-impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {
+impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {
+    /// The number of commands that it has applied, even if its store has lost some since.
     fn applied(&self) -> usize {
-        self.inner.view().read(|it| data(it).ids.len())
+        let view = self.inner.view();
+        let count = view.try_read_open(|state| Some(data(state?).ids.len()));
+        count.expect("`apply` does not panic").unwrap_or_else(|| {
+            let highest = view.summary().highest_applied.0;
+            self.world.history().steps.partition_point(|step| step.context.index() <= highest)
+        })
     }
 
     /// The older interface, which only the build with the older trait has.
@@ -112,10 +119,11 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
         while let Ok(leadership) = self.host.leadership().await {
             let (term, status) = (leadership.term(), self.host.status());
             let is_current = {
+                let applied = self.applied();
                 let history = self.world.history();
                 let first = history.entries.iter().find(|it| it.1.id.term.0 == term);
                 first.is_some_and(|(at, _)| {
-                    history.steps[self.applied()..].iter().all(|it| it.context.index() > *at)
+                    history.steps[applied..].iter().all(|it| it.context.index() > *at)
                 })
             };
             check!(self, status,
@@ -144,7 +152,8 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
             (Method::ReadStale, _) => (0, host.read_stale(copy).await?),
             (Method::Wait, _) => {
                 host.wait_for(move |it| data(it).ids.len() > known).await?;
-                (known + 1, self.inner.view().read(copy))
+                let state = self.inner.view().try_read_open(|state| state.map(copy))?;
+                (known + 1, state.ok_or("the store has failed since")?)
             }
             (Method::Subscribe, _) => return self.subscribe(&host, known).await,
             (Method::Backup, _) => return self.backup(&host, known).await,
@@ -274,13 +283,13 @@ impl<A: App<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, 
         let (first, mut commands) = host.subscribe(|it| data(it).ids.len()).await?;
         check!(self, (first, known), "subscribes at a stale state" unless first >= known,);
         holdfast_env::timeout(Duration::from_secs(2), host.stopped()).await.unwrap_or(Ok(()))?;
-        for position in first..=self.applied() {
+        let applied = self.applied();
+        for position in first..=applied {
             let (next, history) =
                 (commands.next().now_or_never().transpose()?, self.world.history());
             let next = next.as_ref().map(|it| (&it.command, it.context, it.reply));
-            let step = history.steps[..self.applied()]
-                .get(position)
-                .map(|it| (&it.append, it.context, position));
+            let step =
+                history.steps[..applied].get(position).map(|it| (&it.append, it.context, position));
             check!(self, (next, step), "announces another command than it has applied" unless next == step,);
         }
         Ok(())

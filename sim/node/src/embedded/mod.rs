@@ -6,7 +6,7 @@ mod member;
 use crate::slots::{Slot, Slots, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
-use app::{Data, History, Versioned};
+use app::{Data, History, Stored, Versioned};
 use holdfast_consensus::{Entry, MemberId};
 use holdfast_host::internal::Listener;
 use holdfast_sim::choices::{Actor, Stream};
@@ -71,11 +71,17 @@ const fn is_plain(world: &World) -> bool {
     world.setup.turn % 5 == 4
 }
 
+const fn has_store(world: &World) -> bool {
+    world.setup.has_store && !is_plain(world)
+}
+
 /// Runs the build that is installed on the machine.
 pub(crate) async fn process(world: &World, machine: &Machine, peers: Listener) -> Outcome {
     holdfast_durable::internal::IS_SIMULATED.set(true);
     Ok(match machine.outdated_until.get() {
         _ if is_plain(world) => member::run::<Data>(world, machine, peers).await,
+        0 if has_store(world) => member::run::<Stored<3>>(world, machine, peers).await,
+        _ if has_store(world) => member::run::<Stored<1>>(world, machine, peers).await,
         0 => member::run::<Versioned<3>>(world, machine, peers).await,
         _ => member::run::<Versioned<1>>(world, machine, peers).await,
     }?)
@@ -179,6 +185,9 @@ pub(crate) async fn script(world: Rc<World>) {
     }
     if world.history().steps.iter().any(|it| it.context.version() == 1) {
         world.mark("embedded-upgraded");
+    }
+    if has_store(world) {
+        world.mark("embedded-store");
     }
     disasters(world).await;
 }

@@ -16,6 +16,12 @@ pub fn exists(path: impl AsRef<Path>) -> bool {
     disk.is_dir(&path).is_ok()
 }
 
+/// Makes the volume of a data directory full, or gives it unlimited room again.
+pub fn set_full(dir: impl AsRef<Path>, is_full: bool) {
+    let (disk, _) = locate(dir);
+    disk.set_budget(is_full.then(|| disk.used()));
+}
+
 /// True for a directory.
 pub fn is_dir(path: impl AsRef<Path>) -> bool {
     let (disk, path) = locate(path);

@@ -4,4 +4,5 @@ mod applications;
 mod counter;
 mod gallery;
 mod reports;
+mod stores;
 mod upgrades;
