@@ -6,4 +6,5 @@ mod examples;
 mod members;
 mod migrations;
 mod port;
+mod stores;
 mod upgrades;

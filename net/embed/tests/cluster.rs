@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each target uses its own part")]
 
 use crate::port::Port;
+use holdfast::store::Replicated;
 use holdfast::{App, Builder, Context, Error, Host};
 use holdfast_env::{self as env, clock};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ const HEARTBEAT: Duration = Duration::from_millis(50);
 /// Elections start after one to two seconds. More would slow every stop, because the last leader tries to hand over.
 const ELECTION: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counter(pub(crate) u64);
 
 impl App for Counter {
@@ -57,7 +58,7 @@ impl Cluster {
             .timeout(PATIENCE)
     }
 
-    pub(crate) async fn start_with<A: App>(
+    pub(crate) async fn start_with<A: Replicated>(
         &self,
         n: usize,
         builder: Builder,
@@ -65,12 +66,12 @@ impl Cluster {
         self.ports[n - 1].start(builder).await
     }
 
-    pub(crate) async fn start<A: App>(&self, n: usize) -> Host<A> {
+    pub(crate) async fn start<A: Replicated>(&self, n: usize) -> Host<A> {
         self.start_with(n, self.builder(n)).await.expect("the member starts")
     }
 
     /// Starts the founders, and waits until they are ready.
-    pub(crate) async fn start_all<A: App>(&self) -> Vec<Host<A>> {
+    pub(crate) async fn start_all<A: Replicated>(&self) -> Vec<Host<A>> {
         let mut hosts = Vec::new();
         for n in 1..=self.founders {
             hosts.push(self.start(n).await);
@@ -100,7 +101,7 @@ pub(crate) async fn eventually<T, E: std::fmt::Debug>(
     }
 }
 
-pub(crate) async fn stop_all<A: App>(hosts: &[Host<A>]) {
+pub(crate) async fn stop_all<A: Replicated>(hosts: &[Host<A>]) {
     for host in hosts {
         soon(host.stop()).await.expect("a graceful stop");
     }

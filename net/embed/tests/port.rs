@@ -1,7 +1,8 @@
 //! A simulated port for a member.
 
 use crate::cluster::eventually;
-use holdfast::{App, Builder, Error, Host};
+use holdfast::store::Replicated;
+use holdfast::{Builder, Error, Host};
 use holdfast_host::internal::Listener;
 use holdfast_sim_node::testbed::free_ports;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,7 +21,7 @@ impl Port {
         (Ipv4Addr::LOCALHOST, self.0).into()
     }
 
-    pub(crate) async fn start<A: App>(&self, builder: Builder) -> Result<Host<A>, Error> {
+    pub(crate) async fn start<A: Replicated>(&self, builder: Builder) -> Result<Host<A>, Error> {
         let listener = eventually(async || Listener::bind(self.address()).await).await;
         Ok(builder.start_on(self.address(), listener, SEGMENT_BYTES).await?.0)
     }

@@ -1,6 +1,7 @@
 //! The tests of the public API on real sockets, threads and processes.
 #![forbid(unsafe_code)]
 
+mod accounts;
 mod backup;
 #[path = "../cluster.rs"]
 mod cluster;

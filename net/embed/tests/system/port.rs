@@ -1,7 +1,8 @@
 //! A real port for a member.
 
 use crate::cluster::eventually;
-use holdfast::{App, Builder, Error, Host};
+use holdfast::store::Replicated;
+use holdfast::{Builder, Error, Host};
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -20,7 +21,7 @@ impl Port {
         self.0.local_addr().expect("bound")
     }
 
-    pub(crate) async fn start<A: App>(&self, builder: Builder) -> Result<Host<A>, Error> {
+    pub(crate) async fn start<A: Replicated>(&self, builder: Builder) -> Result<Host<A>, Error> {
         // A process that another test is starting may briefly hold a copy of the previous listener.
         builder.start(eventually(async || TcpListener::bind(self.address()).await).await).await
     }

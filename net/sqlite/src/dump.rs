@@ -1,0 +1,72 @@
+//! The export of a database: its tables, their rows in order, and then its views, indexes and triggers.
+
+use crate::statement::{Value, values};
+use bincode::config::standard;
+use bincode::serde::{decode_from_std_read, encode_into_std_write};
+use holdfast::store::Result;
+use rusqlite::{Connection, params_from_iter};
+use serde::{Deserialize, Serialize};
+use std::io::{Read, Write};
+
+const TABLES: &str = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND name != 'holdfast_notes' ORDER BY rowid";
+/// The order in which triggers fire depends on the order of their creation.
+const OTHER_OBJECTS: &str =
+    "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL
+    ORDER BY type != 'view', rowid";
+/// Queries can see the rowid, so it is part of the data.
+const COLUMNS: &str = "SELECT '_rowid_' FROM pragma_table_list(?1) WHERE NOT wr
+    UNION ALL SELECT printf('\"%w\"', name) FROM pragma_table_info(?1)";
+
+#[derive(Serialize, Deserialize)]
+enum Item {
+    Sql(String),
+    /// The statement for the rows that follow.
+    Insert(String),
+    Row(Vec<Value>),
+    End,
+}
+
+pub(crate) fn write(reader: &Connection, mut to: &mut dyn Write) -> Result<()> {
+    let mut emit = |item: Item| encode_into_std_write(item, &mut to, standard());
+    for table in reader.prepare(TABLES)?.query_map([], |row| row.try_into())? {
+        let (name, create): (String, String) = table?;
+        emit(Item::Sql(create))?;
+        let mut columns = reader.prepare(COLUMNS)?;
+        let columns: Vec<String> =
+            columns.query_map([&name], |row| row.get(0))?.collect::<rusqlite::Result<_>>()?;
+        let table = format!("\"{}\"", name.replace('"', "\"\""));
+        let places = vec!["?"; columns.len()].join(", ");
+        let columns = columns.join(", ");
+        emit(Item::Insert(format!("INSERT INTO {table} ({columns}) VALUES ({places})")))?;
+        for row in reader
+            .prepare(&format!("SELECT {columns} FROM {table} NOT INDEXED"))?
+            .query_map([], values)?
+        {
+            emit(Item::Row(row?))?;
+        }
+    }
+    for create in reader.prepare(OTHER_OBJECTS)?.query_map([], |row| row.get(0))? {
+        emit(Item::Sql(create?))?;
+    }
+    emit(Item::End)?;
+    Ok(())
+}
+
+pub(crate) fn read(writer: &mut Connection, mut from: &mut dyn Read) -> Result<()> {
+    // A row may come before the row that it refers to, and may be older than a constraint.
+    writer.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON")?;
+    let transaction = writer.transaction()?;
+    let mut insert = String::new();
+    loop {
+        match decode_from_std_read(&mut from, standard())? {
+            Item::Sql(sql) => transaction.execute_batch(&sql)?,
+            Item::Insert(sql) => insert = sql,
+            Item::Row(row) => {
+                _ = transaction.prepare_cached(&insert)?.execute(params_from_iter(row))?
+            }
+            Item::End => break,
+        }
+    }
+    transaction.commit()?;
+    Ok(writer.execute_batch("PRAGMA foreign_keys = ON; PRAGMA ignore_check_constraints = OFF")?)
+}
