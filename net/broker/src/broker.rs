@@ -1,12 +1,15 @@
 //! Everything that a broker does with Holdfast.
 
+use crate::lanes::Lanes;
 use crate::outbox::{Accepted, Outbox};
-use crate::records::{Files, split_time};
+use crate::records::{Files, blocking, split_time};
 use crate::schema::Schema;
 use crate::wire::{Peers, Refused, Reply, Request, Target};
 use crate::{Args, Failed};
 use holdfast::ErrorKind;
-use holdfast::broker::{Batch, Builder, Link, Node, Partition, Records, Schemas, State, TopicId};
+use holdfast::broker::{
+    Batch, Builder, Link, Node, Partition, Records, Schemas, State, Topic, TopicId,
+};
 use std::{io, path::Path, time::Duration};
 
 const HEARTBEAT: Duration = Duration::from_millis(50);
@@ -14,7 +17,7 @@ const HEARTBEAT: Duration = Duration::from_millis(50);
 pub(crate) struct Broker {
     pub(crate) node: Node,
     pub(crate) files: Files,
-    pub(crate) outbox: Outbox<TopicId>,
+    pub(crate) outbox: Outbox,
     peers: Peers,
     schemas: Schemas<Schema>,
 }
@@ -28,7 +31,8 @@ impl Records for Mover {
     }
 
     async fn send(&self, batch: &Batch) -> io::Result<u64> {
-        let records = self.0.read(&batch.directory, batch.records.clone())?;
+        let (files, wanted) = (self.0.clone(), batch.clone());
+        let records = blocking(move || files.read(&wanted.directory, wanted.records)).await?;
         self.1.ask(&batch.to, format!("receive {}", batch.ticket), records).await
     }
 }
@@ -48,7 +52,8 @@ impl Broker {
             .await?;
         // ANCHOR_END: start
         let schemas = node.schemas(Schema::compile);
-        Ok(Self { node, files, outbox: Outbox::open(&args.data_dir)?, peers, schemas })
+        let outbox = Outbox::open(args.data_dir.clone()).await?;
+        Ok(Self { node, files, outbox, peers, schemas })
     }
 
     /// Returns when the node has stopped.
@@ -58,7 +63,8 @@ impl Broker {
         while let Some(event) = events.next().await {
             tracing::info!("{} is {:?}", event.partition, event.state);
             if event.state == State::Gone {
-                self.files.release(event.partition.directory());
+                let files = self.files.clone();
+                tokio::task::spawn_blocking(move || files.release(event.partition.directory()));
             }
         }
         // ANCHOR_END: events
@@ -79,7 +85,7 @@ impl Broker {
             Request::Send(to, text) => {
                 let topic = self.topic(&to, Some(&text)).await?;
                 let accepted = Accepted { topic, partition: to.partition, text };
-                Ok((self.outbox.accept(&accepted)?, Vec::new()))
+                Ok((self.outbox.accept(accepted).await?, Vec::new()))
             }
             Request::Read(from, first) => {
                 let topic = self.topic(&from, None).await?;
@@ -98,15 +104,16 @@ impl Broker {
     /// The topic that a client means, if it accepts the client's record.
     async fn topic(&self, target: &Target, record: Option<&str>) -> Result<TopicId, Refused> {
         // ANCHOR: resolve
-        // A stale replica may know only a deleted topic of this name, whose records go to the trash.
-        let record = record.filter(|_| target.incarnation.is_none());
-        let metadata =
-            if record.is_some() { self.node.read().await? } else { self.node.read_stale()? };
-        let topic = metadata.topic(&target.topic).await?;
+        let fits = |topic: &Topic| target.fits(topic.id.incarnation(), topic.settings.partitions);
+        let topic = match self.node.read_stale()?.topic(&target.topic).await?.filter(fits) {
+            Some(topic) => Some(topic),
+            // Only a miss needs a quorum, because the topic may have just been created.
+            None => self.node.read().await?.topic(&target.topic).await?.filter(fits),
+        };
         // ANCHOR_END: resolve
-        let topic = topic.filter(|it| target.fits(it.id.incarnation(), it.settings.partitions));
         let topic = topic.ok_or_else(|| Refused::no("this node knows no such partition"))?.id;
-        if let Some(record) = record
+        // A record from another broker was checked there.
+        if let Some(record) = record.filter(|_| target.incarnation.is_none())
             && let Some(schema) = self.schemas.latest(&topic).await?
         {
             schema.check(record).map_err(Refused::no)?;
@@ -114,17 +121,18 @@ impl Broker {
         Ok(topic)
     }
 
-    /// Forwards the accepted records and feeds the children. Returns what has failed, which the next pass repeats.
-    pub(crate) async fn pass(&self) -> Vec<Failed> {
-        let mut failures = Vec::from_iter(self.outbox.drain(|it| self.dispatch(it)).await.err());
-        for (partition, link) in self.links(&mut failures).await {
-            failures.extend(self.feed(&partition, &link).await.err());
+    /// Starts to forward the accepted records and to feed the children. The next pass repeats what fails.
+    pub(crate) async fn pass<'a>(&'a self, lanes: &mut Lanes<'a>) {
+        for queue in self.outbox.queues() {
+            lanes.start(queue.clone(), self.outbox.drain(queue, |record| self.dispatch(record)));
         }
-        failures
+        for (lane, partition, link) in self.links(lanes).await {
+            lanes.start(lane, async move { self.feed(&partition, &link).await });
+        }
     }
 
     // ANCHOR: discard
-    async fn dispatch(&self, record: Accepted<TopicId>) -> Result<(), Failed> {
+    async fn dispatch(&self, record: Accepted) -> Result<(), Failed> {
         let Accepted { topic, partition, text } = &record;
         if let Some(topic) = self.node.read_stale()?.resolve(topic).await? {
             return self.deliver(&topic, *partition, text).await;
@@ -133,7 +141,7 @@ impl Broker {
         match self.node.discard(topic, 1, text.clone().into_bytes()).await {
             // The topic is newer than a restored backup, so there never will be one.
             Err(why) if why.kind() == ErrorKind::Conflict => {
-                return self.outbox.quarantine(&record);
+                return self.outbox.quarantine(record).await;
             }
             result => result?,
         }
@@ -150,14 +158,16 @@ impl Broker {
     }
     // ANCHOR_END: feed
 
-    /// The links of the partitions that this node owns.
-    pub(crate) async fn links(&self, failures: &mut Vec<Failed>) -> Vec<(Partition, Link)> {
+    /// The links of the partitions that this node owns, each with the name of a lane.
+    pub(crate) async fn links(&self, lanes: &mut Lanes<'_>) -> Vec<(String, Partition, Link)> {
         let mut all = Vec::new();
         for partition in self.node.partitions() {
-            match async { self.node.read_stale()?.children(partition.topic()).await }.await {
-                Ok(links) => all.extend(links.into_iter().map(|link| (partition.clone(), link))),
-                Err(why) => failures.push(why.into()),
-            }
+            let links = async { self.node.read_stale()?.children(partition.topic()).await }.await;
+            let add = |link: Link| {
+                (format!("{partition} {}", link.child.name()), partition.clone(), link)
+            };
+            let added = links.map(|links| all.extend(links.into_iter().map(add)));
+            lanes.report(&partition.to_string(), added.map_err(Failed::from));
         }
         all
     }

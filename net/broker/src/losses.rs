@@ -2,6 +2,7 @@
 //! replica, as a real broker did. DO NOT COPY THIS.
 
 use crate::broker::Broker;
+use crate::lanes::Lanes;
 use crate::outbox::Accepted;
 use crate::records::{load, store};
 use crate::wire::{Refused, Reply};
@@ -11,6 +12,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How long a pass waits for its work. What takes longer continues beside the next passes.
+const PATIENCE: Duration = Duration::from_millis(250);
 
 /// Runs the broker's passes, and reports how stale the replica was during them.
 pub(crate) struct Demonstration {
@@ -27,19 +32,19 @@ impl Demonstration {
         Self { guard, directories, first: OnceLock::new(), latest: AtomicU64::new(0) }
     }
 
-    pub(crate) async fn pass(&self, broker: &Broker) -> Vec<Failed> {
+    pub(crate) async fn pass<'a>(&self, broker: &'a Broker, lanes: &mut Lanes<'a>) {
         // The real broker waited for a leader, and took that as a sign that its replica was current.
         let before = broker.node.status();
-        if before.leader.is_none() && self.first.get().is_none() {
-            return Vec::new();
+        if self.guard == Guard::Off && before.leader.is_none() && self.first.get().is_none() {
+            return;
         }
-        let failures = match self.guard {
-            Guard::On => broker.pass().await,
-            Guard::Off => self.unguarded_pass(broker).await,
-        };
+        match self.guard {
+            Guard::On => broker.pass(lanes).await,
+            Guard::Off => self.unguarded_pass(broker, lanes).await,
+        }
+        lanes.settle(PATIENCE).await;
         self.first.get_or_init(|| broker.node.status().applied_index);
         self.latest.store(before.applied_index, Ordering::Relaxed);
-        failures
     }
 
     pub(crate) fn passes(&self) -> Result<Reply, Refused> {
@@ -47,8 +52,8 @@ impl Demonstration {
         Ok((self.latest.load(Ordering::Relaxed), vec![first.to_string()]))
     }
 
-    async fn unguarded_pass(&self, broker: &Broker) -> Vec<Failed> {
-        let mut failures = Vec::from_iter(self.sweep(broker).await.err());
+    async fn unguarded_pass(&self, broker: &Broker, lanes: &mut Lanes<'_>) {
+        lanes.report("sweep", self.sweep(broker).await);
         let dispatch = async |Accepted { topic, partition, text }| {
             if broker.knows(&topic).await? {
                 return broker.deliver(&topic, partition, &text).await;
@@ -56,11 +61,12 @@ impl Demonstration {
             tracing::warn!("discards a record of {}: no such topic is known", topic.name());
             Ok(())
         };
-        failures.extend(broker.outbox.drain(dispatch).await.err());
-        for (partition, link) in broker.links(&mut failures).await {
-            failures.extend(feed(broker, &partition, &link).await.err());
+        for queue in broker.outbox.queues() {
+            lanes.report(&queue, broker.outbox.drain(queue.clone(), &dispatch).await);
         }
-        failures
+        for (lane, partition, link) in broker.links(lanes).await {
+            lanes.report(&lane, feed(broker, &partition, &link).await);
+        }
     }
 
     /// Labels each directory with its topic, and removes those whose topic the replica lacks.

@@ -6,12 +6,14 @@
 //! | [`broker`] | everything that a broker does with Holdfast |
 //! | [`records`] | files of records |
 //! | [`outbox`] | records that wait for their partition's owner |
+//! | [`lanes`] | work for different partitions that runs side by side |
 //! | [`schema`] | the validation of records |
 //! | [`wire`] | the line protocol |
 //! | [`losses`] | the demonstration of what happens without the deletion guard |
 #![forbid(unsafe_code)]
 
 mod broker;
+mod lanes;
 mod losses;
 mod outbox;
 mod records;
@@ -20,7 +22,6 @@ mod wire;
 
 use broker::Broker;
 use clap::{Parser, ValueEnum};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -112,13 +113,10 @@ async fn run(args: Args) -> Result<(), Failed> {
         });
     });
     let work = async {
-        let mut logged = BTreeSet::new();
+        let mut lanes = lanes::Lanes::default();
         loop {
-            let failures = demonstration.pass(&broker).await;
-            let failures = BTreeSet::from_iter(failures.iter().map(Failed::to_string));
-            failures.difference(&logged).for_each(|why| tracing::warn!("{why}"));
-            logged = failures;
-            tokio::time::sleep(PASS_EVERY).await;
+            demonstration.pass(&broker, &mut lanes).await;
+            lanes.sleep(PASS_EVERY).await;
         }
     };
     tokio::select! {

@@ -111,6 +111,13 @@ impl Files {
     }
 }
 
+/// Runs file operations on a blocking thread. On a thread of the runtime, a slow sync would delay the node's heartbeats.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

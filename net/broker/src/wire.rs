@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(10);
+const CLIENTS_MAX: usize = 16;
 /// The longest line, in bytes.
 const LINE_MAX: u16 = u16::MAX;
 /// The longest record, in bytes: half of a line, so that it can be forwarded to a topic of any name.
@@ -158,10 +159,10 @@ impl Peers {
     }
 }
 
-/// Serves one client after the other.
+/// Serves [`CLIENTS_MAX`] clients at a time.
 pub(crate) fn serve(
     listener: &TcpListener,
-    answer: impl Fn(Option<Request>) -> Result<Reply, Refused>,
+    answer: impl Fn(Option<Request>) -> Result<Reply, Refused> + Sync,
 ) {
     let one = |mut stream: TcpStream| {
         stream.set_read_timeout(Some(WITHIN))?;
@@ -175,9 +176,12 @@ pub(crate) fn serve(
         };
         stream.write_all(text.as_bytes())
     };
-    for stream in listener.incoming() {
-        if let Err(why) = stream.and_then(one) {
-            tracing::debug!("failed to respond to a client: {why}");
+    let accept = || {
+        for stream in listener.incoming() {
+            if let Err(why) = stream.and_then(one) {
+                tracing::debug!("failed to respond to a client: {why}");
+            }
         }
-    }
+    };
+    std::thread::scope(|scope| (0..CLIENTS_MAX).for_each(|_| drop(scope.spawn(accept))));
 }

@@ -123,10 +123,44 @@ fn records_must_fit_the_latest_schema() {
     cluster.create("orders", 1);
     for (kind, fits, misfits) in [("number", "1", "\"one\""), ("string", "\"one\"", "1")] {
         cluster.call(2, "POST", "/v1/topics/orders/schemas", &json!({ "type": kind }));
+        cluster.await_pass(1, cluster.committed(2));
         cluster.granted(1, &format!("append orders/0 {fits}"));
         let why = cluster.ask(1, &format!("append orders/0 {misfits}")).expect_err(kind);
         assert!(why.contains(kind), "{why}");
     }
+}
+
+#[test]
+fn a_broker_serves_its_partitions_without_a_quorum() {
+    let mut cluster = Cluster::new("on");
+    cluster.create("orders", 1);
+    cluster.granted(1, "append orders/0 before");
+    cluster.kill(2);
+    cluster.kill(3);
+    assert_eq!(cluster.ask(1, "append orders/0 appended"), Ok((1, Vec::new())));
+    cluster.ask(1, "send orders/0 sent").expect("it is queued");
+    assert_eq!(cluster.read_through(1, "orders", "sent"), ["before", "appended", "sent"]);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.granted(1, "send orders/0 restarted");
+    assert_eq!(cluster.read_through(1, "orders", "restarted").last().expect("some"), "restarted");
+}
+
+#[test]
+fn an_owner_that_does_not_respond_blocks_only_its_own_records() {
+    let mut cluster = Cluster::new("on");
+    cluster.create("blocked", 2);
+    cluster.create("orders", 3);
+    cluster.kill(2);
+    let silent = TcpListener::bind(cluster.broker(2)).expect("the address is free");
+    cluster.granted(1, "send blocked/0 first");
+    cluster.granted(1, "send orders/0 second");
+    assert_eq!(cluster.read_through(3, "orders", "second"), ["second"]);
+    cluster.kill(1);
+    drop(silent);
+    cluster.start(1);
+    cluster.start(2);
+    assert_eq!(cluster.read_through(2, "blocked", "first"), ["first"]);
 }
 
 #[test]
