@@ -4,6 +4,7 @@
 //! counterexample. It is deterministic, and its steps and depth are bounded.
 
 mod document;
+mod patterns;
 mod prover;
 #[cfg(all(test, feature = "schemas"))]
 mod tests;

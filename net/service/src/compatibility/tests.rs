@@ -24,6 +24,10 @@ const CHANGES: &str = r##"
 {"const":"a"} | {"type":"string"} | /const
 {"required":["a","b"]} | {"required":["b"]} | /required
 {"additionalProperties":false} | {"additionalProperties":false,"properties":{"a":{"type":"string"}}} | /additionalProperties
+{"additionalProperties":false,"patternProperties":{"^x-":{}}} | {"additionalProperties":false,"patternProperties":{"^x-":{}},"properties":{"note":{"type":"string"}}} | /additionalProperties
+{"additionalProperties":false,"patternProperties":{"^s_":{"type":"string"},"^n_":{"type":"integer"}}} | {"additionalProperties":false,"patternProperties":{"^s_":{"type":"string"},"^n_":{"type":"integer"}},"properties":{"s_note":{"type":"string"}}} | -
+{"patternProperties":{"^x-":{}},"properties":{"x-note":{"type":"string"}}} | {"patternProperties":{"^x-":{}}} | /properties/x-note/type
+{"additionalProperties":false,"patternProperties":{"^s_":{"type":"string"}},"properties":{"id":{}}} | {"additionalProperties":false,"patternProperties":{"^s_":{"type":"string"},"^n_[a-z]+$":{"type":"integer"}},"properties":{"id":{}}} | /additionalProperties
 {"properties":{"a/b":{"type":"string"}}} | {} | /properties/a~1b/type
 {"properties":{"a":{"title":"x"}}} | {"description":"y","format":"date","x-owner":1} | -
 {"items":{"maxItems":1},"uniqueItems":true} | {"items":{"maxItems":2},"uniqueItems":true} | /items/maxItems

@@ -158,7 +158,7 @@ impl Random {
             "$ref" => self.pick("# #/$defs/x #/$defs/x #/$defs/y").into(),
             _ if ["min", "max", "exclusive"].iter().any(|it| keyword.starts_with(it)) => self.json("0 1 2 2.0 3"),
             "properties" | "dependencies" | "dependentSchemas" => self.some(1, |it| (it.pick("a b ab"), schema(it))),
-            "patternProperties" => self.some(0, |it| (it.pick("^a b$"), schema(it))),
+            "patternProperties" => self.some(0, |it| (it.pick("^a ^b b$ ^a$ ^ab? a[b]"), schema(it))),
             "allOf" | "anyOf" | "oneOf" | "prefixItems" => self.some(1, schema),
             "items" if self.below(6) == 0 => self.some(1, schema),
             _ => schema(self),

@@ -5,6 +5,7 @@ use crate::compatibility::document::{
     ANY, ARRAY, Document, INTEGER, NUMBER, OBJECT, STRING, Types, items, members, named_types,
     type_of,
 };
+use crate::compatibility::patterns::Pattern;
 use crate::compatibility::{Gap, Reason};
 use serde_json::Value;
 use std::cmp::Ordering;
@@ -161,34 +162,98 @@ impl<'a> Prover<'a> {
         missing.map_or(Ok(()), |name| Err(Gap { reason: Reason::Requires(name), ..gap }))
     }
 
-    /// Compares each subschema of the keyword with every subschema of `a` that may apply to the same property. Patterns
-    /// are not evaluated, so any name may match any pattern.
+    /// Compares each subschema of the keyword with the subschemas of `a` that may apply to the same property.
     fn properties(&mut self, a: &'a Value, b: &'a Value, gap: Gap<'a>) -> Proof<'a> {
-        let (Gap { keyword, at, .. }, narrow, wide) = (gap, self.narrow, self.wide);
-        let undeclared = |it: &mut Self, kinds: &[&str], key, schema| {
-            for kind in kinds {
-                for (name, own) in members(narrow.get(a, kind)) {
-                    // `additionalProperties` does not apply to the names and patterns that `b` declares.
-                    let is_declared =
-                        || wide.get(b, kind).is_some_and(|all| all.get(name).is_some());
-                    if !(it.spend(1) && keyword == "additionalProperties" && is_declared()) {
-                        it.part(Key::Name(name), own, schema, gap)?;
-                    }
-                }
+        let mut declared = members(Some(gap.at));
+        match gap.keyword {
+            "properties" => {
+                declared.try_for_each(|(name, schema)| self.named(a, name, schema, gap))
             }
-            it.part(Key::Name(key), narrow.schema(a, "additionalProperties"), schema, gap)
-        };
-        let kinds =
-            &["patternProperties", "properties"][..if keyword == "properties" { 1 } else { 2 }];
-        if keyword == "additionalProperties" {
-            return undeclared(self, kinds, "undeclared", at);
+            "patternProperties" => {
+                declared.try_for_each(|(pattern, schema)| self.matching(a, pattern, schema, gap))
+            }
+            _ => self.additional(a, b, gap),
         }
-        members(Some(at)).try_for_each(|(name, schema)| {
-            match narrow.get(a, keyword).and_then(|all| all.get(name)) {
-                Some(own) => self.part(Key::Name(name), own, schema, gap),
-                None => undeclared(self, kinds, name, schema),
+    }
+
+    /// Whether a pattern matches a name, if that is known.
+    fn matches(&mut self, pattern: &str, name: &str) -> Option<bool> {
+        self.spend(1 + (pattern.len() + name.len()) / 16).then_some(())?;
+        Pattern::new(pattern).matches(name)
+    }
+
+    /// Proves that `schema` accepts the property with this name.
+    fn named(&mut self, a: &'a Value, name: &'a str, schema: &'a Value, gap: Gap<'a>) -> Proof<'a> {
+        let narrow = self.narrow;
+        let mut certain = Vec::from_iter(narrow.get(a, "properties").and_then(|all| all.get(name)));
+        let mut possible = Vec::new();
+        for (pattern, own) in members(narrow.get(a, "patternProperties")) {
+            match self.matches(pattern, name) {
+                Some(true) => certain.push(own),
+                Some(false) => {}
+                None => possible.push(own),
             }
-        })
+        }
+        let mut prove = |own| self.part(Key::Name(name), own, schema, gap);
+        match certain.split_first() {
+            // The value satisfies all of them, so one proof is enough.
+            Some((first, others)) => prove(first).or_else(|failure| {
+                others.iter().any(|own| prove(own).is_ok()).then_some(()).ok_or(failure)
+            }),
+            None => {
+                possible.push(narrow.schema(a, "additionalProperties"));
+                possible.into_iter().try_for_each(prove)
+            }
+        }
+    }
+
+    /// Proves that `schema` accepts every property whose name matches a pattern.
+    fn matching(
+        &mut self,
+        a: &'a Value,
+        pattern: &'a str,
+        schema: &'a Value,
+        gap: Gap<'a>,
+    ) -> Proof<'a> {
+        let narrow = self.narrow;
+        let patterns = narrow.get(a, "patternProperties");
+        if let Some(own) = patterns.and_then(|all| all.get(pattern)) {
+            return self.part(Key::Name(pattern), own, schema, gap);
+        }
+        for (other, own) in members(patterns) {
+            let is_disjoint = self.spend(1 + (pattern.len() + other.len()) / 16)
+                && Pattern::new(pattern).excludes(&Pattern::new(other));
+            if !is_disjoint {
+                self.part(Key::Name(other), own, schema, gap)?;
+            }
+        }
+        for (name, _) in members(narrow.get(a, "properties")) {
+            if self.matches(pattern, name) != Some(false) {
+                self.named(a, name, schema, gap)?;
+            }
+        }
+        self.part(Key::Name(pattern), narrow.schema(a, "additionalProperties"), schema, gap)
+    }
+
+    /// Proves `additionalProperties`, which does not apply to the names and patterns that `b` declares.
+    fn additional(&mut self, a: &'a Value, b: &'a Value, gap: Gap<'a>) -> Proof<'a> {
+        let (narrow, wide) = (self.narrow, self.wide);
+        let declares = |kind, key| wide.get(b, kind).is_some_and(|all| all.get(key).is_some());
+        for (pattern, own) in members(narrow.get(a, "patternProperties")) {
+            if !(self.spend(1) && declares("patternProperties", pattern)) {
+                self.part(Key::Name(pattern), own, gap.at, gap)?;
+            }
+        }
+        for (name, _) in members(narrow.get(a, "properties")) {
+            let is_declared = self.spend(1)
+                && (declares("properties", name)
+                    || members(wide.get(b, "patternProperties"))
+                        .any(|(pattern, _)| self.matches(pattern, name) == Some(true)));
+            if !is_declared {
+                self.named(a, name, gap.at, gap)?;
+            }
+        }
+        self.part(Key::Name("undeclared"), narrow.schema(a, "additionalProperties"), gap.at, gap)
     }
 
     fn items(&mut self, a: &'a Value, b: &'a Value, gap: Gap<'a>) -> Proof<'a> {
