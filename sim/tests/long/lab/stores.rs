@@ -7,7 +7,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_durable::application::{Application, Context};
 use holdfast_durable::internal::{StoreMachine, encode_named};
-use holdfast_durable::store::{Disk, OnDisk, RealDisk, Store};
+use holdfast_durable::store::{Disk, Note, OnDisk, RealDisk, Store};
 use holdfast_log::mem_disk::{KeepAll, LoseAll};
 use holdfast_sim::lab::{Journaled, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};
@@ -167,16 +167,21 @@ fn a_store_that_reopens_at_an_earlier_entry_serves_no_reads_until_it_has_caught_
 
 #[test]
 fn the_notes_and_the_snapshot_have_these_bytes() {
-    const NOTES: [(&str, &str); 0] = [];
-    const SNAPSHOT: &str = "";
+    const PROGRESS: &str = "0102d00fcdd6af87f49add8180808080a0e68b84e7c003\
+        80020301020300000301026e3102026e3203026e3301000000000000";
+    const ID: &str = "02000000000000000000000000000000";
+    const RECORD: &str = "90943d02020402";
     let mut machine = machine_at(&MemDisk::new(), 2);
     let notes = machine.view().read(|store| store.notes()).unwrap();
-    let notes = notes.iter().map(|(key, value)| (HEXLOWER.encode(key), HEXLOWER.encode(value)));
+    let hex = |(key, value): &Note| format!("{} {}", HEXLOWER.encode(key), HEXLOWER.encode(value));
+    let expected = [format!("70 01{PROGRESS}"), format!("7200000000000f4a10{ID} {RECORD}")];
+    assert_eq!(Vec::from_iter(notes.iter().map(hex)), expected);
     let snapshot = machine.pin().unwrap().1.next_chunk().unwrap().unwrap();
-    let expected = NOTES.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let prefix = HEXLOWER.encode(b"HFAPPDAT\x01\0\0\0\x4b\0\0\0\0\0\0\0");
+    let (export, checksum) = ("040200", "1065d8c5");
     assert_eq!(
-        (Vec::from_iter(notes), &*HEXLOWER.encode(&snapshot)),
-        (expected.to_vec(), SNAPSHOT)
+        HEXLOWER.encode(&snapshot),
+        format!("{prefix}{PROGRESS}01{ID}{RECORD}{export}{checksum}")
     );
 }
 
