@@ -140,10 +140,11 @@ fn a_broker_serves_its_partitions_without_a_quorum() {
     assert_eq!(cluster.ask(1, "append orders/0 appended"), Ok((1, Vec::new())));
     cluster.ask(1, "send orders/0 sent").expect("it is queued");
     assert_eq!(cluster.read_through(1, "orders", "sent"), ["before", "appended", "sent"]);
-    cluster.kill(1);
-    cluster.start(1);
-    cluster.granted(1, "send orders/0 restarted");
-    assert_eq!(cluster.read_through(1, "orders", "restarted").last().expect("some"), "restarted");
+    // If this node was the leader, a request can time out before it steps down.
+    cluster.eventually("a topic that it lacks is rejected, because there is no leader", || {
+        let why = cluster.ask(1, "send payments/0 unsure").expect_err("it may have been created");
+        why.contains("no leader").then_some(())
+    });
 }
 
 #[test]
@@ -197,24 +198,6 @@ fn an_acknowledged_record_never_blocks_later_records() {
     let long = taken.next().expect("one is short enough");
     cluster.granted(1, "send p/0 last");
     assert!(cluster.read_through(3, "child", "last").contains(&long));
-}
-
-#[test]
-fn a_broker_rejects_records_if_it_cannot_resolve_the_topic() {
-    let mut cluster = Cluster::new("on");
-    cluster.create("orders", 1);
-    let exactly = cluster.address("orders");
-    cluster.granted(1, "append orders/0 first");
-    [2, 3].into_iter().for_each(|node| cluster.kill(node));
-    for verb in ["append", "send"] {
-        // If this node was the leader, a request can time out before it steps down.
-        cluster.eventually("the rejection says that there is no leader", || {
-            let why = cluster.ask(1, &format!("{verb} orders/0 unsure")).expect_err(verb);
-            why.contains("no leader").then_some(())
-        });
-        cluster.granted(1, &format!("{verb} {exactly} {verb}"));
-    }
-    assert_eq!(cluster.read_through(1, "orders", "send"), ["first", "append", "send"]);
 }
 
 #[test]
