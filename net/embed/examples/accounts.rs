@@ -1,7 +1,9 @@
 //! Replicated accounts in redb, with a line protocol. The book's chapter on databases explains it.
 
+// ANCHOR: imports
 use holdfast::store::{Directory, Note, Result};
 use holdfast::{Builder, Context, Host, OnDisk, Store};
+// ANCHOR_END: imports
 use redb::{Database, Durability, ReadTransaction, WriteTransaction};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};

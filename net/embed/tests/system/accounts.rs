@@ -17,6 +17,7 @@ fn deposit(to: &str, amount: u64) -> Command {
     Command::Deposit { to: to.to_owned(), amount }
 }
 
+// ANCHOR: check
 fn commands() -> [Command; 4] {
     let transfer = |amount| Command::Transfer { from: "ada".into(), to: "bob".into(), amount };
     [deposit("ada", 10), transfer(3), transfer(100), deposit("bob", u64::MAX)]
@@ -28,10 +29,16 @@ fn balances(accounts: &Accounts) -> Result<[u64; 2]> {
 
 #[test]
 fn the_example_passes_the_check() -> Result<()> {
-    // ANCHOR: check
     let directory = tempfile::tempdir()?;
     holdfast::store::check(&directory, commands(), balances)?;
-    // ANCHOR_END: check
+    Ok(())
+}
+// ANCHOR_END: check
+
+#[test]
+fn the_check_needs_an_empty_directory_and_commands() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join("other"), "")?;
     let reused = store::check(&directory, commands(), balances).expect_err("it is not empty");
     assert!(reused.to_string().contains("choose another directory"), "{reused}");
     let idle = store::check(tempfile::tempdir()?, [], balances).expect_err("it has no commands");
