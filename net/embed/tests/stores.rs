@@ -37,6 +37,28 @@ fn a_full_disk_makes_one_member_unready_and_loses_nothing() {
 }
 
 #[test]
+fn a_sole_member_rebuilds_its_database_after_a_failed_sync() {
+    Testbed::run(async {
+        let cluster = Cluster::new(1);
+        let builder = cluster.builder(1).snapshot_entries(4);
+        let host: Host<Stored<Counter>> = cluster.start_with(1, builder).await.expect("it starts");
+        let database = cluster.directory(1).join("store/database-1");
+        for id in 1..=40_u64 {
+            if id == 20 {
+                disk::fail_next_sync(database.join("journal"));
+            }
+            let add = async || host.execute_once(u128::from(id), &1).await;
+            assert_eq!(eventually(add).await, id);
+            holdfast_env::sleep(Duration::from_secs(1)).await;
+        }
+        assert!(!disk::exists(database));
+        assert_eq!(host.execute_once(3, &1).await, Ok(3));
+        assert_eq!(sum(&host).await, 40);
+        host.stop().await.expect("a graceful stop");
+    });
+}
+
+#[test]
 fn a_database_that_is_moved_away_is_rebuilt_with_its_requests() {
     Testbed::run(async {
         let cluster = Cluster::new(1);

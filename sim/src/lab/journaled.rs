@@ -92,7 +92,9 @@ impl<A: Application + Clone> Store for Journaled<A> {
 
     fn open(directory: &Directory) -> Result<Self> {
         let disk = directory.disk();
-        let journal = atomic_file::read(disk, FILE, u64::MAX)?.unwrap_or_default();
+        let journal = atomic_file::read(disk, FILE, u64::MAX)?;
+        let exists = journal.is_some();
+        let journal = journal.unwrap_or_default();
         let mut rest = &journal[..];
         let mut state = encode(&A::default())?;
         let mut notes = BTreeMap::new();
@@ -101,11 +103,12 @@ impl<A: Application + Clone> Store for Journaled<A> {
             update(&mut notes, commit);
             rest = after;
         }
-        // After a failed sync, the cache has records that the device lacks. So they are written again.
-        let all = notes.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-        let commit = Commit { state, notes: all.collect() };
-        atomic_file::replace(disk, FILE, &commit.record()?)?;
-        Ok(Self { file: disk.open(FILE, Mode::Write)?, state: decode(&commit.state)?, notes })
+        // Like a real database, this trusts what it reads, even if the device lacks it after a failed sync.
+        let file = if exists { disk.open(FILE, Mode::Write)? } else { disk.create_private(FILE)? };
+        if !rest.is_empty() {
+            file.set_len((journal.len() - rest.len()) as u64)?;
+        }
+        Ok(Self { file, state: decode(&state)?, notes })
     }
 
     fn begin(&mut self) -> Result<Transaction<'_, A>> {

@@ -2,13 +2,19 @@
 //!
 //! A new database is built in `staged`, closed, and renamed to `database-N`. The highest number is the live one.
 //! Invariant: a folder has a number only while it holds a complete database with its notes.
+//!
+//! A database whose sync has failed is renamed to `unsynced-N-at-INDEX`, and is never opened again. It is kept until a new
+//! one is durable up to that index, because it is the last copy if the snapshot and the log turn out to be corrupt.
 
 use super::Directory;
 use crate::checkpoint::{DIRECTORY, make_directory};
+use holdfast_consensus::types::Index;
 use holdfast_disk::{Disk, DiskFile, Mode, RealDisk};
 use std::io;
 
 const DATABASE_PREFIX: &str = "database-";
+const UNSYNCED_PREFIX: &str = "unsynced-";
+const INDEX_SEPARATOR: &str = "-at-";
 /// Holds the copy on which a recovery works.
 const PREVIEW: &str = "store/preview";
 const COPY_BYTES: usize = 1 << 20;
@@ -54,6 +60,38 @@ impl Folders {
         Ok(numbers)
     }
 
+    fn unsynced_path(&self, number: u64, last: Index) -> String {
+        format!("{}/{UNSYNCED_PREFIX}{number}{INDEX_SEPARATOR}{}", self.root, last.0)
+    }
+
+    /// The number and the last entry of each database that is set aside.
+    fn unsynced(&self) -> io::Result<Vec<(u64, Index)>> {
+        let parse = |name: &String| {
+            let (number, last) = name.strip_prefix(UNSYNCED_PREFIX)?.split_once(INDEX_SEPARATOR)?;
+            Some((number.parse().ok()?, Index(last.parse().ok()?)))
+        };
+        Ok(self.disk.list(self.root)?.iter().filter_map(parse).collect())
+    }
+
+    /// Sets aside the live database, which has the entries up to `last`. It must be closed.
+    ///
+    /// The rename need not be durable. After a power loss, the files again read as the device has them.
+    pub(super) fn set_aside(&self, last: Index) -> io::Result<()> {
+        let number = self.numbers()?.pop().ok_or(io::ErrorKind::NotFound)?;
+        self.remove_unsynced(last)?;
+        self.disk.rename(&self.path(number), &self.unsynced_path(number, last))
+    }
+
+    /// Removes the databases that are set aside and have no entry after `covered`.
+    pub(super) fn remove_unsynced(&self, covered: Index) -> io::Result<()> {
+        for (number, last) in self.unsynced()?.into_iter().filter(|(_, last)| *last <= covered) {
+            // Otherwise a crash could undo its rename, and leave a part of it as the live database.
+            self.disk.sync_dir(self.root)?;
+            remove_tree(&self.disk, &self.unsynced_path(number, last))?;
+        }
+        Ok(())
+    }
+
     /// The live database, with the name of the member's own folder for messages.
     pub(super) fn live(&self) -> io::Result<Option<(Directory, String)>> {
         // A process that was killed may have renamed the folder without syncing the directory.
@@ -78,7 +116,9 @@ impl Folders {
     pub(super) fn promote(&self) -> io::Result<()> {
         // Not every database syncs the names of its files.
         sync_names(&self.disk, &self.staged())?;
-        let number = self.numbers()?.pop().unwrap_or(0) + 1;
+        // A reader of a database that is set aside may still use its old path.
+        let set_aside = self.unsynced()?.into_iter().map(|(number, _)| number);
+        let number = set_aside.chain(self.numbers()?).max().unwrap_or(0) + 1;
         self.disk.rename(&self.staged(), &self.path(number))?;
         self.disk.sync_dir(self.root)
     }

@@ -2,12 +2,15 @@
 //!
 //! Invariant: after any error that may have changed the database, the store is closed until it is reopened. The state in
 //! memory is then read from its notes again.
+//!
+//! Invariant: a database whose sync has failed is never used again. The kernel may have dropped its writes, and would
+//! report success the next time. The machine reopens empty, and the replica rebuilds it from the snapshot and the log.
 
 use super::folders::Folders;
 use super::hash::{self, Hashed};
 use super::stream::{self, Header};
 use super::transaction::{self, AfterCommit, failed};
-use super::{OnDisk, Store, notes};
+use super::{Error, OnDisk, Store, notes};
 use crate::advice::Advised;
 use crate::batch::Batch;
 use crate::checkpoint::{self, DIRECTORY, check_not_diverged};
@@ -45,6 +48,8 @@ pub struct StoreMachine<S: Store> {
     applied: Applied,
     /// Set when the store closes, to end the computation of a hash.
     is_closed: Arc<AtomicBool>,
+    /// The last entry of the live database, if its sync has failed and it is not set aside yet.
+    unsynced: Option<Index>,
     folders: Folders,
 }
 
@@ -72,12 +77,9 @@ impl<S: Store> StoreMachine<S> {
             view: View::new(State::new(OnDisk::default())),
             applied: Applied::default(),
             is_closed: Arc::default(),
+            unsynced: None,
             folders: folders(disk).map_err(folder_fault)?,
         };
-        if machine.folders.live().map_err(folder_fault)?.is_none() {
-            machine.stage(&mut State::new(OnDisk::default()), None)?;
-            machine.folders.promote().map_err(folder_fault)?;
-        }
         machine.open_live()?;
         Ok(machine)
     }
@@ -103,8 +105,36 @@ impl<S: Store> StoreMachine<S> {
         build().or_else(|fault| self.folders.remove_staged().map_err(folder_fault).and(Err(fault)))
     }
 
-    /// Opens the live database of a closed machine.
+    /// Handles the failed sync of the live database, which is closed and has the entries up to `last`.
+    fn sync_failed(&mut self, error: Error, last: Index) -> StoreFault {
+        let fault = failed("sync")(error);
+        // ext4 and XFS report a lack of space when the database writes, so the kernel has dropped nothing. A rebuild
+        // would need more space.
+        if matches!(fault, StoreFault::Full { .. }) {
+            return fault;
+        }
+        self.unsynced = Some(last);
+        match self.set_aside_unsynced() {
+            Ok(()) => fault,
+            Err(also) => StoreFault::Poisoned { detail: format!("{fault}; then {also}") },
+        }
+    }
+
+    fn set_aside_unsynced(&mut self) -> Result<(), StoreFault> {
+        if let Some(last) = self.unsynced {
+            self.folders.set_aside(last).map_err(folder_fault)?;
+            self.unsynced = None;
+        }
+        Ok(())
+    }
+
+    /// Opens the live database of a closed machine, or creates an empty one.
     fn open_live(&mut self) -> Result<(), Advised<StoreFault>> {
+        self.set_aside_unsynced()?;
+        if self.folders.live().map_err(folder_fault)?.is_none() {
+            self.stage(&mut State::new(OnDisk::default()), None)?;
+            self.folders.promote().map_err(folder_fault)?;
+        }
         let live = self.folders.live().map_err(folder_fault)?;
         let (directory, name) = live.ok_or_else(|| folder_fault(io::ErrorKind::NotFound.into()))?;
         let unopened = |fault| match fault {
@@ -123,8 +153,13 @@ impl<S: Store> StoreMachine<S> {
         let mut state =
             loaded.map_err(|error| error.advised(describe).map(StoreFault::Untrusted))?;
         // A process that was killed may have committed without a sync.
-        store.sync().map_err(failed("sync"))?;
+        let last = state.metadata.applied.index;
+        if let Err(error) = store.sync() {
+            drop(store);
+            return Err(self.sync_failed(error, last).into());
+        }
         self.folders.remove_replaced().map_err(folder_fault)?;
+        self.folders.remove_unsynced(last).map_err(folder_fault)?;
         state.app.store = Some(store);
         self.record_progress(&state);
         self.applied.durable = self.applied.last;
@@ -252,12 +287,14 @@ impl<S: Store> StateMachine for StoreMachine<S> {
     }
 
     fn checkpoint(&mut self) -> Result<Applied, StoreFault> {
-        let sync = || {
-            let state = self.view.lock()?;
-            state.app.store.as_ref().ok_or_else(closed)?.sync().map_err(failed("sync"))
-        };
-        self.close_after(sync())?;
-        self.applied.durable = self.applied.last;
+        let sync = || Ok(self.view.lock()?.app.store.as_ref().ok_or_else(closed)?.sync());
+        let last = self.applied.last;
+        if let Err(error) = self.close_after(sync())? {
+            self.close();
+            return Err(self.sync_failed(error, last.index));
+        }
+        self.applied.durable = last;
+        self.folders.remove_unsynced(last.index).map_err(folder_fault)?;
         Ok(self.applied)
     }
 
@@ -303,6 +340,7 @@ impl<S: Store> StateMachine for StoreMachine<S> {
         self.view.summary_mut().checkpoint_bytes = spool.len;
         drop((state, spool));
         self.close();
+        self.set_aside_unsynced()?;
         self.folders.promote().map_err(folder_fault)?;
         self.reopen()
     }

@@ -104,6 +104,9 @@ pub trait Store: Sized + Send + Sync + 'static {
     fn commit(transaction: Self::Transaction<'_>) -> Result<()>;
 
     /// Makes every committed transaction durable.
+    ///
+    /// If it fails for another reason than a full disk, Holdfast never opens these files again. It rebuilds the database
+    /// from the snapshot and the log.
     fn sync(&self) -> Result<()>;
 
     /// Returns all notes, in any order.

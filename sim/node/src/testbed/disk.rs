@@ -2,6 +2,7 @@
 
 use super::environment::Environment;
 use holdfast_env::Simulation;
+use holdfast_log::mem_disk::Op;
 use holdfast_log::{Disk, DiskFile, MemDisk, Mode};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,12 @@ pub fn exists(path: impl AsRef<Path>) -> bool {
 pub fn set_full(dir: impl AsRef<Path>, is_full: bool) {
     let (disk, _) = locate(dir);
     disk.set_budget(is_full.then(|| disk.used()));
+}
+
+/// Makes the next sync of this file fail. Its unsynced bytes stay readable, but never reach the device.
+pub fn fail_next_sync(file: impl AsRef<Path>) {
+    let (disk, path) = locate(file);
+    disk.fail_next(Op::Sync, &path);
 }
 
 /// True for a directory.

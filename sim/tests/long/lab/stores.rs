@@ -8,7 +8,7 @@ use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_durable::application::{Application, Context};
 use holdfast_durable::internal::{StoreMachine, encode_named};
 use holdfast_durable::store::{Disk, Note, OnDisk, RealDisk, Store};
-use holdfast_log::mem_disk::{KeepAll, LoseAll};
+use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_sim::lab::{Journaled, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -163,6 +163,41 @@ fn a_store_that_reopens_at_an_earlier_entry_serves_no_reads_until_it_has_caught_
     assert_eq!((machine.reopen().unwrap().last.index.0, read()), (10, None));
     machine.apply(&history(&add, 20), &mut replies).unwrap();
     assert!(served.is_some() && read() == served);
+}
+
+#[test]
+fn what_is_reported_durable_after_a_failed_sync_survives_a_power_loss() {
+    for (restarts, rename_fails) in [(false, false), (false, true), (true, false)] {
+        let mut disk = MemDisk::new();
+        let mut machine = machine_at(&disk, 10);
+        machine.apply(&history(&add, 40), &mut Vec::new()).unwrap();
+        disk.fail_next(Op::Sync, "journal");
+        if rename_fails {
+            disk.fail_next(Op::Rename, "");
+        }
+        machine.checkpoint().unwrap_err();
+        if restarts {
+            disk = disk.kill();
+            machine = open(&disk);
+        } else {
+            machine.reopen().unwrap();
+        }
+        machine.apply(&history(&add, 50), &mut Vec::new()).unwrap();
+        let durable = machine.checkpoint().unwrap().durable;
+        assert_eq!(open(&disk.crash(&mut LoseAll)).applied().last, durable);
+    }
+}
+
+#[test]
+fn a_database_whose_sync_has_failed_is_kept_until_it_is_rebuilt() {
+    let disk = MemDisk::new();
+    drop(machine_at(&disk, 10));
+    disk.fail_next(Op::Sync, "journal");
+    assert!(Machine::open(&RealDisk::simulated("", disk.clone())).is_err());
+    assert_eq!(machine_at(&disk, 9).applied().last.index.0, 9);
+    assert_eq!(disk.list("store").unwrap(), ["database-2", "unsynced-1-at-10"]);
+    drop(machine_at(&disk, 10));
+    assert_eq!(disk.list("store").unwrap(), ["database-2"]);
 }
 
 #[test]
