@@ -88,10 +88,10 @@ pub fn judge(trials: &[(String, Trial)], is_compared: bool) -> Result<(), Unsupp
 }
 
 /// The hash to propose for a comparison of databases, given the members' hashes. `is_majority` gets the positions of some.
-/// Returns `None` if too few members have a hash.
+/// Returns `None` if the comparison must be repeated, because members without a hash could decide it.
 ///
-/// A member that has lost its hash in a restart counts as having the proposed one. Invariant: that never creates a
-/// majority. So the proposed hash has a majority already, or is that of no member.
+/// A member that has lost its hash in a restart counts as having the proposed one. Invariant: it never gives a member's
+/// hash a majority. So the proposed hash has a majority already, or is that of no member.
 #[must_use]
 pub fn expected_hash(
     hashes: &[Option<u64>],
@@ -100,10 +100,10 @@ pub fn expected_hash(
     let has_majority = |counts: &dyn Fn(Option<u64>) -> bool| {
         is_majority(&Vec::from_iter((0..hashes.len()).filter(|member| counts(hashes[*member]))))
     };
-    has_majority(&|hash| hash.is_some()).then_some(())?;
     let shared =
         hashes.iter().flatten().copied().find(|one| has_majority(&|hash| hash == Some(*one)));
-    shared.or_else(|| (0..).find(|unused| !hashes.contains(&Some(*unused))))
+    let is_decided = !hashes.contains(&None) && has_majority(&|_| true);
+    shared.or_else(|| (0..).find(|unused| !hashes.contains(&Some(*unused))).filter(|_| is_decided))
 }
 
 #[cfg(test)]
@@ -115,7 +115,9 @@ mod tests {
         let of_three = |hashes: &[Option<u64>]| expected_hash(hashes, |members| members.len() >= 2);
         assert_eq!(of_three(&[Some(7), Some(8), Some(8)]), Some(8));
         assert_eq!(of_three(&[Some(7), None, Some(7)]), Some(7));
-        assert_eq!(of_three(&[Some(0), Some(1), None]), Some(2));
+        assert_eq!(of_three(&[Some(0), Some(1), Some(3)]), Some(2));
+        assert_eq!(of_three(&[Some(0), Some(1), None]), None);
+        assert_eq!(of_three(&[Some(7)]), None);
         assert_eq!(of_three(&[Some(7), None, None]), None);
     }
 }

@@ -89,7 +89,7 @@ async fn compare_databases<A: Protocol>(
     let is_majority = |positions: &[usize]| {
         proposer.is_majority(|member| positions.iter().any(|at| answers[*at].0.member == member))
     };
-    let expected =
-        expected_hash(&hashes, is_majority).ok_or("no majority has exported its database")?;
+    let expected = expected_hash(&hashes, is_majority)
+        .ok_or("too few members have exported their databases")?;
     Ok(named_compare(at, expected, host.request_id()))
 }
