@@ -7,11 +7,13 @@ use crate::slots::Slot;
 use crate::world::World;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::process::PEER_PORT;
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, future::LocalBoxFuture};
 use holdfast::store::Replicated;
 use holdfast::{Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
 use holdfast_durable::internal::version_of;
 use holdfast_host::{AppMachine, CallError, internal::Listener};
+use std::future::poll_fn;
+use std::task::{Context, Poll};
 use std::{any::Any, borrow, cell::RefCell, time::Duration};
 
 /// Ends the run at the first rule that is broken.
@@ -69,25 +71,27 @@ pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow:
     }
     let (host, inner) = builder.start_on::<A>(machine.address(PEER_PORT), peers, 64 << 10).await?;
     let member = &Member { world, machine, host, inner, leadership: RefCell::default() };
-    let ((sender, mut inbox), mut calls) =
-        (tokio::sync::mpsc::unbounded_channel(), FuturesUnordered::new());
+    let (sender, mut inbox) = tokio::sync::mpsc::unbounded_channel();
+    let mut calls = Vec::new();
     shared.inboxes.borrow_mut().insert(machine.number, sender);
-    let serve = async {
-        loop {
-            tokio::select! {
-                biased;
-                Some((call, reply)) = inbox.recv() => calls.push(member.serve(call).map(|it| drop(reply.send(it)))),
-                Some(()) = calls.next() => {}
-            }
+    let serve = poll_fn(|cx| {
+        while let Poll::Ready(Some((call, reply))) = inbox.poll_recv(cx) {
+            calls.push(member.serve(call).map(|outcome| drop(reply.send(outcome))).boxed_local());
         }
-    };
+        poll_in_order(&mut calls, cx);
+        Poll::<()>::Pending
+    });
     let end = tokio::select! {
         biased;
         () = serve => unreachable!("it serves until the host stops"),
         (end, ()) = async { tokio::join!(member.host.stopped(), member.lead()) } => end,
     };
     // No call outlasts its host.
-    calls.collect::<()>().await;
+    poll_fn(|cx| {
+        poll_in_order(&mut calls, cx);
+        if calls.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
     let (read, status) = (member.host.read_stale(|_| ()).await, member.host.status());
     check!(member, status, "serves after its stop" unless read.is_err() && status.leader.is_none() && !status.is_ready(),);
     if shared.diverges.get() == Some(machine.number)
@@ -97,6 +101,13 @@ pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow:
         machine.is_enabled.set(false);
     }
     end
+}
+
+/// Polls the calls in the order of their arrival, and removes those that end.
+///
+/// `FuturesUnordered` follows the order of wakeups, which tokio's `watch` channel draws without a seed.
+fn poll_in_order(calls: &mut Vec<LocalBoxFuture<'_, ()>>, cx: &mut Context<'_>) {
+    calls.retain_mut(|call| call.poll_unpin(cx).is_pending());
 }
 
 impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {

@@ -19,6 +19,13 @@ fn a_seed_and_its_tape_give_the_same_run_and_another_seed_does_not() {
     assert_ne!(other.hash, first.hash);
 }
 
+/// In this seed, one event wakes several calls of an embedded host.
+#[test]
+fn calls_that_wake_together_continue_in_the_same_order() {
+    let hashes = [(); 4].map(|()| run(&Source::Seed(111_559)).hash);
+    assert_eq!(hashes, [hashes[0]; 4]);
+}
+
 #[test]
 fn the_tapes_of_past_faults_hold_every_property() {
     let tapes = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tapes"));
