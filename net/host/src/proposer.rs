@@ -99,8 +99,11 @@ impl<'a, A: Protocol> Proposer<'a, A> {
             // The members take turns, so that a retry passes one that has stalled.
             let turn = self.host.questions.next_turn() % positions.len();
             positions.rotate_left(turn);
-            let is_connected =
-                |position: &&usize| self.host.peers.accepts_admin(members[**position].member);
+            // During a replacement, two members have one name. The build of one may be unknown although it is connected.
+            let is_connected = |position: &&usize| {
+                let build = &members[**position];
+                build.runs.is_some() && self.host.peers.accepts_admin(build.member)
+            };
             let (position, reading) = match positions.iter().find(is_connected) {
                 Some(position) => (*position, self.reading(&members[*position], entry).await?),
                 None => {
