@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(10);
-const CLIENTS_MAX: usize = 16;
+pub(crate) const CLIENTS_MAX: usize = 16;
 /// The longest line, in bytes.
 const LINE_MAX: u16 = u16::MAX;
 /// The longest record, in bytes: half of a line, so that it can be forwarded to a topic of any name.

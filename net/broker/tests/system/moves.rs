@@ -1,7 +1,7 @@
 //! Broker behaviour without lagging replicas: partition moves, deletion and rejected records.
 
 use crate::cluster::{Cluster, NODES};
-use crate::wire::ask;
+use crate::wire::{CLIENTS_MAX, ask};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
@@ -87,8 +87,9 @@ fn acknowledged_records_survive_a_killed_owner_and_a_recreated_topic() {
         let (writer, stop) =
             (scope.spawn(|| produce(&brokers, "orders", &stop, &count)), Stop(&stop));
         more_records(&cluster);
-        // The target serves one client at a time, so an idle client keeps the move in progress.
-        let idle = TcpStream::connect(&brokers[1]).expect("a connection");
+        // Idle clients occupy every thread of the target, which keeps the move in progress.
+        let idle =
+            [(); CLIENTS_MAX].map(|()| TcpStream::connect(&brokers[1]).expect("a connection"));
         cluster.start_move(3, "orders", 2);
         cluster.kill(1);
         drop(idle);
