@@ -1,7 +1,7 @@
 //! The example on redb: as three processes, and under `store::check` with and without mistakes.
 
 #[path = "../../examples/accounts.rs"]
-mod example;
+pub(crate) mod example;
 
 use crate::cluster::Cluster;
 use crate::processes::with_servers;

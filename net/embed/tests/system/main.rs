@@ -3,6 +3,7 @@
 
 mod accounts;
 mod backup;
+mod bank;
 #[path = "../cluster.rs"]
 mod cluster;
 mod commands;
@@ -12,6 +13,7 @@ mod port;
 mod processes;
 mod queue;
 mod released_names;
+mod released_store;
 mod releases;
 mod stock;
 mod tutorial;
