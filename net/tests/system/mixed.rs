@@ -7,7 +7,9 @@ use crate::common::{
     Cluster, Process, address, binary, command, done, eventually, holdfast, http, http_with,
     listens, metric, stderr, wait_ready,
 };
-use crate::released::Release::{self, R01fa7c2, R8d5372e, R83bf8634, R92cee12f, Rc6d99715};
+use crate::released::Release::{
+    self, R01fa7c2, R2a709471, R8d5372e, R83bf8634, R92cee12f, Rc6d99715,
+};
 use Version::{Released, Today};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -250,6 +252,12 @@ fn this_build_and_0_1_4_lead_each_other_and_exchange_snapshots() {
 }
 
 #[test]
+fn this_build_and_0_1_5_lead_each_other_and_exchange_snapshots() {
+    upgraded(R2a709471, [Released, Released, Today]);
+    upgraded(R2a709471, [Today, Today, Released]);
+}
+
+#[test]
 fn a_cluster_of_the_release_is_upgraded_and_grows_to_five_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(program) = R8d5372e.program() else { return };
@@ -382,6 +390,11 @@ fn a_cluster_of_0_1_3_is_upgraded_under_load_without_a_failed_call() {
 #[test]
 fn a_cluster_of_0_1_4_is_upgraded_under_load_without_a_failed_call() {
     upgraded_without_a_failed_call(R92cee12f);
+}
+
+#[test]
+fn a_cluster_of_0_1_5_is_upgraded_under_load_without_a_failed_call() {
+    upgraded_without_a_failed_call(R2a709471);
 }
 
 fn upgraded_without_a_failed_call(release: Release) {

@@ -24,6 +24,8 @@ pub(crate) enum Release {
     R83bf8634,
     /// 0.1.4
     R92cee12f,
+    /// 0.1.5
+    R2a709471,
 }
 
 impl Release {
@@ -34,6 +36,7 @@ impl Release {
             Self::Rc6d99715 => "c6d99715",
             Self::R83bf8634 => "83bf8634",
             Self::R92cee12f => "92cee12f",
+            Self::R2a709471 => "2a709471",
         }
     }
 

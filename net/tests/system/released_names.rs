@@ -1,6 +1,7 @@
-//! This build has every name in `interfaces.txt` of release 0.1.4.
+//! This build has every name in `interfaces.txt` of the releases since 0.1.4.
 
 use crate::common::{PATIENCE, http_with, parse_json};
+use crate::released::Release::{self, R2a709471, R92cee12f};
 use crate::released_partitions::start;
 use crate::releases::serves;
 use serde_json::Value;
@@ -94,8 +95,17 @@ impl Missing {
 
 #[test]
 fn every_flag_variable_route_field_and_metric_of_0_1_4_still_exists() {
+    names_still_exist(R92cee12f);
+}
+
+#[test]
+fn every_flag_variable_route_field_and_metric_of_0_1_5_still_exists() {
+    names_still_exist(R2a709471);
+}
+
+fn names_still_exist(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let cluster = start(dir.path(), &[0, 1, 2]);
+    let cluster = start(release, dir.path(), &[0, 1, 2]);
     let names = std::fs::read_to_string(dir.path().join("interfaces.txt")).expect("a fixture");
     let mut missing = Missing(names.lines().map(str::to_owned).collect());
     let mut command = holdfast_net::cli::command();
@@ -111,5 +121,18 @@ fn every_flag_variable_route_field_and_metric_of_0_1_4_still_exists() {
         assert!(Instant::now() < deadline, "{:#?}", missing.0);
         std::thread::sleep(SCRAPE_INTERVAL);
         (0..3).for_each(|node| missing.see_metrics(&get(node, "/metrics")));
+    }
+}
+
+#[test]
+fn every_kind_of_alarm_of_0_1_5_still_exists() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = start(R2a709471, dir.path(), &[0, 1, 2]);
+    let authorization = serves(dir.path(), "reads.json", cluster.port, |_| true);
+    let (_, metrics) = http_with(cluster.port, "GET", "/metrics", &[&authorization], b"");
+    let kinds = std::fs::read_to_string(dir.path().join("alarm-kinds.txt")).expect("a fixture");
+    assert!(!kinds.is_empty());
+    for kind in kinds.lines() {
+        assert!(metrics.contains(&format!("holdfast_alarm{{kind=\"{kind}\"}} ")), "{kind}");
     }
 }

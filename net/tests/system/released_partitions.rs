@@ -1,7 +1,7 @@
-//! Nodes of release 0.1.4 start with their own settings, and keep the records and the losses of their partitions.
+//! Nodes of releases since 0.1.4 start with their own settings, and keep the records and the losses of their partitions.
 
 use crate::common::{Cluster, address, binary, eventually, http_with};
-use crate::released::Release::R92cee12f;
+use crate::released::Release::{self, R2a709471, R92cee12f};
 use crate::releases::serves;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,29 +11,44 @@ const HTTP_BASE: u16 = 28_000;
 const PEER_BASE: u16 = 28_100;
 const IMPORTED: u16 = 4;
 
-/// Unpacks the fixture, and starts these nodes with its configuration files, on free ports.
-pub(crate) fn start(dir: &Path, nodes: &[u16]) -> Cluster {
-    R92cee12f.unpack("cluster.tar.xz", dir);
-    let mut cluster = Cluster::new(&dir.join("run"));
+/// Unpacks a release's fixture, and starts these nodes with its configuration files, on free ports.
+pub(crate) fn start(release: Release, dir: &Path, nodes: &[u16]) -> Cluster {
+    release.unpack("cluster.tar.xz", dir);
+    let mut cluster = configure(dir, 0, nodes);
+    start_configured(&mut cluster, nodes);
+    cluster
+}
+
+/// Gives each node the configuration file of the fixture's node `first + node`, with free ports.
+pub(crate) fn configure(dir: &Path, first: u16, nodes: &[u16]) -> Cluster {
+    let cluster = Cluster::new(&dir.join("run"));
+    let file = |node| cluster.data(node).with_extension("toml");
     for &node in nodes {
-        let file = cluster.data(node).with_extension("toml");
-        let mut text = fs::read_to_string(&file).expect("the fixture has it");
+        let mut text = fs::read_to_string(file(first + node)).expect("the fixture has it");
         // The marker keeps a new address from being replaced again.
         text = text.replace("127.0.0.1:", "@").replace("@DIR@", &cluster.dir.to_string_lossy());
         for &member in nodes {
             text = text
-                .replace(&format!("@{}", HTTP_BASE + member), &address(cluster.port + member))
-                .replace(&format!("@{}", PEER_BASE + member), &cluster.peer(member));
+                .replace(
+                    &format!("@{}", HTTP_BASE + first + member),
+                    &address(cluster.port + member),
+                )
+                .replace(&format!("@{}", PEER_BASE + first + member), &cluster.peer(member));
         }
         if node == 0 {
             // Only the `accept` lines connect n1 with the others.
             text = text.replace("peer1.token", "peer0.token");
         }
-        fs::write(file, text).expect("written");
+        fs::write(file(node), text).expect("written");
+    }
+    cluster
+}
+
+pub(crate) fn start_configured(cluster: &mut Cluster, nodes: &[u16]) {
+    for &node in nodes {
         cluster.start(node, binary(), &["--election-min-ms", "1000"]);
     }
     nodes.iter().for_each(|node| cluster.ready(*node));
-    cluster
 }
 
 /// The directory of a topic's only partition.
@@ -43,7 +58,7 @@ fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
     paths.find(|path| path.to_string_lossy().ends_with(&format!("-{topic}")))
 }
 
-fn assert_record(data: &Path, topic: &str) {
+pub(crate) fn assert_record(data: &Path, topic: &str) {
     let file = partition(data, topic).expect(topic).join("records");
     assert_eq!(fs::read_to_string(file).expect(topic), format!("of {topic}\n"));
 }
@@ -58,8 +73,17 @@ fn wait_for_gauge(port: u16, authorization: &str, name: &str, is_expected: fn(u6
 
 #[test]
 fn the_partitions_of_0_1_4_keep_their_records_and_a_missing_one_is_not_recreated() {
+    partitions_are_kept(R92cee12f);
+}
+
+#[test]
+fn the_partitions_of_0_1_5_keep_their_records_and_a_missing_one_is_not_recreated() {
+    partitions_are_kept(R2a709471);
+}
+
+fn partitions_are_kept(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = start(dir.path(), &[0, 1, 2]);
+    let mut cluster = start(release, dir.path(), &[0, 1, 2]);
     let authorization = serves(dir.path(), "reads.json", cluster.port + 1, |_| true);
     wait_for_gauge(cluster.port, &authorization, "holdfast_partitions_missing", |count| count == 1);
     cluster.stop_all();
@@ -72,8 +96,17 @@ fn the_partitions_of_0_1_4_keep_their_records_and_a_missing_one_is_not_recreated
 
 #[test]
 fn a_cluster_that_0_1_4_imported_keeps_its_content_and_its_quarantine() {
+    imported_cluster_is_kept(R92cee12f);
+}
+
+#[test]
+fn a_cluster_that_0_1_5_imported_keeps_its_content_and_its_quarantine() {
+    imported_cluster_is_kept(R2a709471);
+}
+
+fn imported_cluster_is_kept(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = start(dir.path(), &[IMPORTED]);
+    let mut cluster = start(release, dir.path(), &[IMPORTED]);
     let port = cluster.port + IMPORTED;
     let authorization = serves(dir.path(), "restored.json", port, |_| true);
     wait_for_gauge(port, &authorization, "holdfast_copies_quarantined", |count| count == 1);

@@ -5,7 +5,7 @@ use crate::common::history::parsed;
 use crate::common::{
     Cluster, PATIENCE, binary, command, done, fed, get_json, http, http_with, json, stderr, stdout,
 };
-use crate::released::Release::{self, R01fa7c2, R83bf8634, R92cee12f, Rc6d99715};
+use crate::released::Release::{self, R01fa7c2, R2a709471, R83bf8634, R92cee12f, Rc6d99715};
 use crate::released::acknowledged;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -189,6 +189,11 @@ fn the_data_directories_of_0_1_4_open_with_all_their_content() {
 }
 
 #[test]
+fn the_data_directories_of_0_1_5_open_with_all_their_content() {
+    directories_open_with_lease(R2a709471, 106);
+}
+
+#[test]
 fn a_cluster_that_0_1_3_imported_opens_with_all_its_content() {
     let dir = tempfile::tempdir().expect("a directory");
     let flags = unpack(R83bf8634, dir.path());
@@ -212,18 +217,25 @@ fn an_image_exported_by_0_1_2_is_imported() {
     image_is_imported(Rc6d99715, "state.image", |read| read["imported"] == true);
 }
 
-#[test]
-fn both_kinds_of_backup_of_0_1_3_are_imported() {
+fn both_kinds_of_backup_are_imported(release: Release) {
     for file in ["state.image", "etcdctl.snapshot"] {
-        image_is_imported(R83bf8634, file, |read| read["imported"] == true);
+        image_is_imported(release, file, |read| read["imported"] == true);
     }
 }
 
 #[test]
+fn both_kinds_of_backup_of_0_1_3_are_imported() {
+    both_kinds_of_backup_are_imported(R83bf8634);
+}
+
+#[test]
 fn both_kinds_of_backup_of_0_1_4_are_imported() {
-    for file in ["state.image", "etcdctl.snapshot"] {
-        image_is_imported(R92cee12f, file, |read| read["imported"] == true);
-    }
+    both_kinds_of_backup_are_imported(R92cee12f);
+}
+
+#[test]
+fn both_kinds_of_backup_of_0_1_5_are_imported() {
+    both_kinds_of_backup_are_imported(R2a709471);
 }
 
 /// Collects every subcommand below `path`, and every long flag of each, from `--help`.
@@ -276,7 +288,7 @@ fn interfaces(program: &dyn Fn() -> Command) -> BTreeSet<String> {
 #[test]
 fn every_released_command_flag_route_and_metric_still_exists() {
     let current = interfaces(&binary);
-    for release in [R01fa7c2, Rc6d99715, R83bf8634, R92cee12f] {
+    for release in [R01fa7c2, Rc6d99715, R83bf8634, R92cee12f, R2a709471] {
         let Some(program) = release.program() else { return };
         let released = interfaces(&|| command(&program));
         for sample in ["kv put --endpoint", "get /v1/watch", "# TYPE holdfast_is_leader gauge"] {
