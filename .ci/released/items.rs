@@ -377,6 +377,7 @@ mod consensus {
     use holdfast_consensus::message::CONFIRM_QUESTION_MAX as _;
     use holdfast_consensus::message::Confirmation as _;
     use holdfast_consensus::message::Conflict as _;
+    use holdfast_consensus::message::EARLY as _;
     use holdfast_consensus::message::LENT as _;
     use holdfast_consensus::message::Message as _;
     use holdfast_consensus::message::Message::Append as _;
@@ -409,6 +410,7 @@ mod consensus {
     use holdfast_consensus::message::TransferState::Done as _;
     use holdfast_consensus::message::TransferState::Failed as _;
     use holdfast_consensus::message::TransferState::Wanted as _;
+    use holdfast_consensus::message::campaign_term as _;
     use holdfast_consensus::quorum as _;
     use holdfast_consensus::quorum::Picture as _;
     use holdfast_consensus::quorum::Verdict as _;
@@ -732,6 +734,8 @@ mod consensus {
         let _ = holdfast_consensus::memory::MemoryView::counter;
         let _ = holdfast_consensus::memory::MemoryView::list;
         let _ = holdfast_consensus::message::Message::is_call;
+        let _ = holdfast_consensus::message::Message::is_commit_notice;
+        let _ = holdfast_consensus::message::campaign_term;
         let _ = holdfast_consensus::quorum::majority;
         let _ = holdfast_consensus::replica::ReplicaConfig::new;
         let _ = holdfast_consensus::replica::SnapshotPolicy::for_counts;
@@ -2703,6 +2707,7 @@ mod fsm {
     use holdfast_fsm::Metastore as _;
     use holdfast_fsm::Notice as _;
     use holdfast_fsm::Notice::Duplicate as _;
+    use holdfast_fsm::Notice::Rebuilding as _;
     use holdfast_fsm::Notice::Undecodable as _;
     use holdfast_fsm::Once as _;
     use holdfast_fsm::OnceAnswer as _;
@@ -4916,6 +4921,7 @@ mod sim {
     use holdfast_sim::lab::Random as _;
     use holdfast_sim::lab::Report as _;
     use holdfast_sim::lab::Simulation as _;
+    use holdfast_sim::lab::StoreHarness as _;
     use holdfast_sim::lab::Workload as _;
     use holdfast_sim::marks as _;
     use holdfast_sim::marks::EVENTS as _;
@@ -5793,6 +5799,7 @@ mod sim {
         let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.changes);
         let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.learners);
         let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.snapshots);
+        let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.stalls);
         let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.transfers);
         let _ = |v: &holdfast_sim::explore::Changes| drop(&raw const v.voters);
         let _ = |v: &holdfast_sim::explore::Found| drop(&raw const v.path);
@@ -6043,9 +6050,26 @@ mod durable {
     use holdfast_durable::application::RequestId as _;
     use holdfast_durable::decode_reply as _;
     use holdfast_durable::encode as _;
+    use holdfast_durable::protocol as _;
+    use holdfast_durable::protocol::Protocol as _;
     use holdfast_durable::registry as _;
     use holdfast_durable::registry::replace as _;
     use holdfast_durable::registry::was_replaced as _;
+    use holdfast_durable::replicated as _;
+    use holdfast_durable::replicated::Replicated as _;
+    use holdfast_durable::store as _;
+    use holdfast_durable::store::Directory as _;
+    use holdfast_durable::store::Disk as _;
+    use holdfast_durable::store::DiskFile as _;
+    use holdfast_durable::store::Error as _;
+    use holdfast_durable::store::Mode as _;
+    use holdfast_durable::store::Note as _;
+    use holdfast_durable::store::OnDisk as _;
+    use holdfast_durable::store::RealDisk as _;
+    use holdfast_durable::store::RealFile as _;
+    use holdfast_durable::store::Result as _;
+    use holdfast_durable::store::Store as _;
+    use holdfast_durable::store::check as _;
     fn uses() {
         let _ = holdfast_durable::application::Context::index;
         let _ = holdfast_durable::application::Context::new;
@@ -6055,6 +6079,8 @@ mod durable {
         let _ = holdfast_durable::application::RequestId::new;
         let _ = holdfast_durable::registry::replace;
         let _ = holdfast_durable::registry::was_replaced;
+        let _ = holdfast_durable::store::Directory::disk;
+        let _ = holdfast_durable::store::Directory::path;
     }
 }
 
@@ -6460,6 +6486,7 @@ mod holdfast {
     use holdfast::Leadership as _;
     use holdfast::LogPosition as _;
     use holdfast::Member as _;
+    use holdfast::OnDisk as _;
     use holdfast::Remedy as _;
     use holdfast::Remedy::FreeSpace as _;
     use holdfast::Remedy::Replace as _;
@@ -6472,6 +6499,7 @@ mod holdfast {
     use holdfast::Role::Leader as _;
     use holdfast::Role::Learner as _;
     use holdfast::Status as _;
+    use holdfast::Store as _;
     use holdfast::Subscription as _;
     use holdfast::broker as _;
     use holdfast::broker::Batch as _;
@@ -6500,8 +6528,22 @@ mod holdfast {
     use holdfast::sim::Random as _;
     use holdfast::sim::Report as _;
     use holdfast::sim::Simulation as _;
+    use holdfast::sim::StoreHarness as _;
     use holdfast::sim::Violation as _;
     use holdfast::sim::Workload as _;
+    use holdfast::store as _;
+    use holdfast::store::Directory as _;
+    use holdfast::store::Disk as _;
+    use holdfast::store::DiskFile as _;
+    use holdfast::store::Error as _;
+    use holdfast::store::Mode as _;
+    use holdfast::store::Note as _;
+    use holdfast::store::Protocol as _;
+    use holdfast::store::RealDisk as _;
+    use holdfast::store::RealFile as _;
+    use holdfast::store::Replicated as _;
+    use holdfast::store::Result as _;
+    use holdfast::store::check as _;
     fn uses() {
         let _ = holdfast::Builder::bootstrap;
         let _ = holdfast::Builder::compare_states;
@@ -6587,6 +6629,7 @@ mod holdfast {
         let _ = |v: &holdfast::Status| drop(&raw const v.not_ready);
         let _ = |v: &holdfast::Status| drop(&raw const v.rivals);
         let _ = |v: &holdfast::Status| drop(&raw const v.term);
+        let _ = |v: &holdfast::Status| drop(&raw const v.upgrade_withheld);
         let _ = |v: &holdfast::Status| drop(&raw const v.version);
         let _ = |v: &holdfast::broker::Batch| drop(&raw const v.directory);
         let _ = |v: &holdfast::broker::Batch| drop(&raw const v.records);

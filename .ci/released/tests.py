@@ -23,13 +23,14 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # The package and the root of each test binary, in the release.
 SUITES = {
     "holdfast": ("net/embed", "tests/all.rs"),
+    "holdfast_system": ("net/embed", "tests/system/main.rs"),
     "client": ("net/client", "tests/window.rs"),
     "client_and_node": ("net", "tests/all.rs"),
 }
 # The modules of the release's `net/tests` that test the client, and those whose helpers they use.
 CLIENT_MODULES = ["ages", "binary", "client_transactions", "prefixes", "watch_client"]
-HELPER_MODULES = ["common", "endpoints", "logins"]
-# The tests use the wall clock, and their races cannot be fixed. A broken promise fails every attempt.
+HELPER_MODULES = ["common", "endpoints", "logins", "platform"]
+# The system tests use the wall clock, and their races cannot be fixed. A broken promise fails every attempt.
 RETRIES = 3
 DEADLINE_SECONDS = 180
 # One seed of the tutorial's simulation exercises the interface. This checkout's long tests search the others.
@@ -69,24 +70,17 @@ def keep_client_tests(folder):
             file.write_text(re.sub(r"#\[(tokio::)?test\b.*\]", "#[cfg(false)]", file.read_text()))
 
 
-def omit_campaigns(folder):
-    """Leaves out the simulations that assert what their seeds reach, which any change to the protocol may alter."""
-    root = folder / "all.rs"
-    root.write_text(root.read_text().replace("mod lab;\n", ""))
-
-
 def build(commit, work):
     if work.exists():
         shutil.rmtree(work)
     work.mkdir(parents=True)
     subprocess.run(["tar", "-x"], cwd=work, check=True, input=output_of("git", "archive", commit, "net"))
     keep_client_tests(work / "net/tests")
-    omit_campaigns(work / "net/embed/tests")
     node, libraries = checkout_build()
     flags = ["--test", "--edition=2024", "--cap-lints=allow", f"-Ldependency={pathlib.Path(node).parent}/deps"]
     flags += [f"--extern={name}={file}" for name, file in libraries.items()]
-    environment = os.environ | {"CARGO_BIN_EXE_holdfast": node}
     for suite, (package, root) in SUITES.items():
+        environment = os.environ | {"CARGO_BIN_EXE_holdfast": node, "CARGO_MANIFEST_DIR": str(work / package)}
         subprocess.run(["rustc", *flags, work / package / root, "-o", work / suite], check=True, env=environment)
     print(f"the tests of {commit} are built; .ci/api --run runs them")
 
