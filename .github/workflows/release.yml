@@ -8,7 +8,13 @@ permissions:
   contents: write
 
 jobs:
+  checks:
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
   binaries:
+    needs: checks
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
