@@ -162,8 +162,8 @@ pub enum Input {
         low: bool,
     },
     /// Transfers leadership to this voter, if this replica is the leader. The voter is told to
-    /// campaign as soon as it has the whole log, within one election timeout. Proposals are
-    /// rejected meanwhile.
+    /// campaign as soon as it has the whole log, within about one election timeout. Proposals are
+    /// rejected meanwhile, unless the voter does not keep up with the log.
     Transfer {
         /// The voter.
         to: MemberId,
@@ -291,7 +291,7 @@ pub enum Effect {
 pub struct CoreConfig {
     /// This member.
     pub member: MemberId,
-    /// Shortest election timeout.
+    /// Shortest election timeout. Both timeouts double while elections fail, and then shrink again.
     pub election_min: Micros,
     /// Longest election timeout (exclusive).
     pub election_max: Micros,
@@ -312,9 +312,9 @@ pub struct CoreConfig {
     pub command_bytes: usize,
     /// The maximum number of reads waiting for confirmation.
     pub reads: usize,
-    /// The longest a write may be outstanding before the leader steps down. The leader steps down
-    /// sooner if a write exceeds both an election timeout and four times the 99th percentile of its
-    /// write latency.
+    /// A write counts as stalled after four times the 99th percentile of the write latency or after
+    /// this time, whichever is shorter, but never before an election timeout. A leader steps down for
+    /// a stalled write if the other voters have committed its entries in a quarter of the time.
     ///
     /// A replica also transfers leadership if it applies no committed entry for this long, or for an
     /// election timeout if that is longer.

@@ -8,6 +8,7 @@
 //! Writes are identified by sequence number. The same (term, index) can be written, truncated and
 //! written again while older writes are still in flight.
 
+use super::latency::Latency;
 use super::stall::WriteLatencies;
 use crate::entries::Entries;
 use crate::io::Persist;
@@ -58,6 +59,8 @@ pub(crate) struct Disk {
     ack_limit: Option<LogId>,
     /// Recent write latencies.
     times: WriteLatencies,
+    /// The latency of the newest write in each completion, which has waited least for the others.
+    pub(crate) latency: Latency,
 }
 
 impl Disk {
@@ -74,6 +77,7 @@ impl Disk {
             reset: None,
             ack_limit: None,
             times: WriteLatencies::default(),
+            latency: Latency::default(),
         }
     }
 
@@ -248,6 +252,9 @@ impl Disk {
             let Some(pending) = self.pending.pop_front() else { return };
             self.done = pending.seq;
             self.times.record(now.saturating_sub(pending.at));
+            if pending.seq == through {
+                self.latency.record(now.saturating_sub(pending.at));
+            }
             self.hard = pending.hard.unwrap_or(self.hard);
             if let Some(end) = pending.end
                 && end.index > self.durable.index

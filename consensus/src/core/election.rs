@@ -13,10 +13,10 @@
 //! state* is the paper's `currentTerm` and `votedFor`. `set_hard` changes it in memory and starts a
 //! disk write, which completes in a later step. A `Transition` names the next role, and
 //! `transition` calls the matching `become_*` function. Election timeouts are random, between
-//! `election_min` and `election_max`. `can_campaign` is true for a voter with a working disk and no
-//! corrupt entries. `observe`, `mark` and `drop_with` only report events. `send_urgent` sends a
-//! message now, ahead of bulk data. `membership` returns the current configuration's log index and
-//! the configuration itself.
+//! `election_min` and `election_max`, and grow while elections fail (`timeouts.rs`). `can_campaign`
+//! is true for a voter with a working disk and no corrupt entries. `observe`, `mark` and
+//! `drop_with` only report events. `send_urgent` sends a message now, ahead of bulk data.
+//! `membership` returns the current configuration's log index and the configuration itself.
 //!
 //! *Leader stickiness* means that a member rejects vote requests while it has a live leader. A
 //! *read lease* lets a leader serve reads without a heartbeat. A member that grants one does not
@@ -99,9 +99,20 @@ impl Core {
             return shared.reject_vote(from, request);
         }
         // Grant the vote, but reply only after write `seq` has made it durable.
+        let is_repeated = shared.hard().voted_for.is_some();
         shared.set_hard(HardState { term: request.term, voted_for: Some(from) });
         let seq = shared.hard_seq();
         shared.send_when_durable(seq, DeferredReply::Vote { to: from, term: request.term });
+        if !is_repeated {
+            self.wait_for_candidate();
+        }
+    }
+
+    /// Gives the candidate that this member has just voted for an election timeout to win.
+    ///
+    /// Invariant: a voter does not time out while its vote is syncing. The candidate cannot count
+    /// the vote before then, so a slow disk would otherwise end every election that needs it.
+    fn wait_for_candidate(&mut self) {
         match &mut self.role {
             // Granting a vote resets the election timer (figure 2, followers).
             Role::Follower(follower) => {
@@ -111,6 +122,9 @@ impl Core {
             Role::PreCandidate(_) => self.become_follower(),
             Role::Candidate(_) | Role::Leader(_) => {}
         }
+        if let Role::Follower(follower) = &mut self.role {
+            follower.paused_at = Some(self.shared.now);
+        }
     }
 
     /// Starts a new election if the election timeout has elapsed (Raft 5.2). Every such election
@@ -118,6 +132,12 @@ impl Core {
     pub(crate) fn check_election_timer(&mut self) {
         let now = self.shared.now;
         let transition = match &mut self.role {
+            Role::Follower(role) if role.paused_at.is_some() => {
+                if self.shared.hard_durable() {
+                    role.resume(now);
+                }
+                Transition::Stay
+            }
             Role::Follower(role) if now >= role.deadline => {
                 if self.shared.can_campaign() {
                     Transition::PreVote
@@ -143,6 +163,12 @@ impl Core {
                 self.shared.report_missing_voters(&role.votes);
                 self.shared.retry_or_wait()
             }
+            // Holdfast extension: a candidate may wait much longer than configured. A lost
+            // message must not cost all of that time.
+            Role::Candidate(role) if role.deadline.is_some() && now >= role.resend_at => {
+                role.repeat_requests(&mut self.shared);
+                Transition::Stay
+            }
             _ => Transition::Stay,
         };
         // If a campaign timed out and `retry_or_wait` could not start another, wait as a follower.
@@ -163,6 +189,7 @@ impl Core {
         let others = quorum::missing(membership, |voter| voter == shared.config.member);
         self.set_role(Role::Candidate(Candidate {
             deadline: None,
+            resend_at: 0,
             votes: BTreeMap::new(),
             unasked: BTreeSet::from_iter(others),
             asked_early: false,
@@ -179,7 +206,9 @@ impl Core {
         let shared = &mut self.shared;
         if role.deadline.is_none() && shared.hard_durable() {
             role.votes.insert(shared.config.member, true);
-            role.deadline = Some(shared.election_deadline());
+            // Holdfast extension: the voters have to sync too, and probably have similar disks.
+            role.deadline = Some(shared.election_deadline() + shared.disk.latency.fastest());
+            role.resend_at = shared.now + shared.config.election_max;
         }
         role.request_votes(shared);
         let transition = role.tally(shared);
@@ -253,6 +282,14 @@ impl Candidate {
         for to in std::mem::take(&mut self.unasked) {
             shared.send_urgent(to, request.message());
         }
+    }
+
+    /// Sends RequestVote again to the voters that have not replied.
+    fn repeat_requests(&mut self, shared: &mut Shared) {
+        let (_, membership) = shared.log.membership();
+        self.unasked.extend(quorum::missing(membership, |voter| self.votes.contains_key(&voter)));
+        self.resend_at = shared.now + shared.config.election_max;
+        self.request_votes(shared);
     }
 
     /// Records a vote.

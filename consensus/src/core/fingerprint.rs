@@ -109,7 +109,9 @@ impl Core {
     fn hash_role(&self, h: &mut Fnv, counts: bool) {
         self.role.kind().hash(h);
         match &self.role {
-            Role::Follower(role) => (role.deadline < role.timeout).hash(h),
+            Role::Follower(role) => {
+                (role.deadline < role.timeout, role.paused_at.is_some()).hash(h)
+            }
             Role::PreCandidate(role) => (&role.votes, self.shared.now < role.yields_until).hash(h),
             Role::Candidate(role) => {
                 (&role.votes, role.deadline.is_some(), role.transfer).hash(h);
@@ -121,7 +123,10 @@ impl Core {
 
     fn hash_leader(&self, leader: &Leader, h: &mut Fnv, counts: bool) {
         (leader.term_start, leader.uncommitted_bytes()).hash(h);
-        (leader.transfer.as_ref().map(|t| (t.to, t.is_for_stall)), leader.transfer_retry_at > 0)
+        (
+            leader.transfer.as_ref().map(|t| (t.to, t.is_for_stall, t.awaits_target)),
+            leader.transfer_retry_at > 0,
+        )
             .hash(h);
         let broadcast = leader.reads.newest_broadcast();
         for (member, p) in &leader.peers {
@@ -141,7 +146,8 @@ impl Core {
                 }
             }
             if !self.membership().1.is_voter(*member) {
-                p.catch_up.fingerprint_state().hash(h);
+                (p.catch_up.target, leader.keeps_up(*member, self.shared.now, &self.shared))
+                    .hash(h);
             }
             if let Some(last) = p.down_after_round {
                 (leader.round - last).hash(h);

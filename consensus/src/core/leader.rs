@@ -21,11 +21,13 @@
 //! - A *ticket* identifies a client's request, and an entry's *weight* is its size in memory.
 
 use super::Core;
+use super::latency::Stopwatch;
 use super::lease::Lease;
 use super::progress::{Progress, SendContext};
 use super::read::Reads;
 use super::role::{Follower, Role, Transition};
 use super::shared::Shared;
+use super::stall::Overtaken;
 use super::transfer::Transfer;
 use crate::entries::Entries;
 use crate::event::{Event, StepDown};
@@ -70,6 +72,10 @@ pub(crate) struct Leader {
     pub(crate) lease: Lease,
     /// The earliest time for the next transfer that this leader starts by itself.
     pub(crate) transfer_retry_at: Micros,
+    /// The time from appending an entry to committing it.
+    pub(crate) commit_time: Stopwatch,
+    /// The evidence that the other voters' disks are faster than this one.
+    pub(crate) overtaken: Option<Overtaken>,
 }
 
 // Part 1: the leader of the Raft paper.
@@ -140,6 +146,8 @@ impl Leader {
             transfer: None,
             lease: Lease::default(),
             transfer_retry_at: 0,
+            commit_time: Stopwatch::default(),
+            overtaken: None,
         }
     }
 
@@ -182,6 +190,7 @@ impl Leader {
         let entries = Entries::new(entries).expect("a leader's entries are consecutive");
         self.uncommitted_bytes += entries.weight();
         shared.append(entries);
+        self.commit_time.on_start(shared.log.last().index.0, shared.now);
     }
 
     /// The commit rule (Raft 5.3 and 5.4.2): commits the highest index that is durable on a quorum,
@@ -234,6 +243,7 @@ impl Leader {
         // Record that all later rounds are sent now or later. Leases are measured from send times.
         self.lease.record_send_time(self.round, shared);
         self.advance_commit(shared);
+        self.record_overtaken_write(shared);
         // Append C_new if the joint configuration is now committed (Raft section 6).
         self.leave_joint(shared);
         // Serve the confirmed reads, and start a round for the others (dissertation 6.4).
@@ -259,9 +269,9 @@ impl Leader {
     fn check_timers(&mut self, shared: &mut Shared) -> Transition {
         // Add and remove peers if the configuration has changed.
         self.sync_peers(shared);
-        // Holdfast extension: step down if a disk write takes far longer than usual. The heartbeats
-        // would otherwise keep this member in office.
-        if shared.write_stalled() {
+        // Holdfast extension: step down if a disk write takes far longer than usual, and than it
+        // took the others. The heartbeats would otherwise keep this member in office.
+        if self.resign_deadline(shared).is_some_and(|at| shared.now >= at) {
             return Transition::StepDown(StepDown::WriteStalled);
         }
         if self.has_lost_quorum(shared) {
@@ -274,6 +284,9 @@ impl Leader {
         self.expire_transfer(shared);
         if shared.now >= self.heartbeat_at {
             self.heartbeat_at = shared.now + shared.config.heartbeat;
+            if shared.timeouts.have_grown() {
+                shared.timeouts.on_contact(shared.now - self.quorum_contact(shared), shared.now);
+            }
             self.broadcast_heartbeat(shared);
         }
         Transition::Stay
@@ -293,7 +306,7 @@ impl Leader {
 
     /// Returns the time at which `check_timers` must run next.
     pub(crate) fn deadline(&self, shared: &Shared) -> Option<Micros> {
-        let stall = shared.stall_deadline();
+        let stall = self.resign_deadline(shared);
         let heartbeat = (!self.peers.is_empty()).then_some(self.heartbeat_at);
         let quorum = (!shared.is_sole_voter()).then(|| self.quorum_deadline(shared));
         let transfer = self.transfer.as_ref().map(|t| t.deadline);
@@ -355,7 +368,7 @@ impl Leader {
     }
 
     fn quorum_deadline(&self, shared: &Shared) -> Micros {
-        self.quorum_contact(shared).saturating_add(shared.config.election_max)
+        self.quorum_contact(shared).saturating_add(shared.timeouts.max())
     }
 
     /// Returns the time of the last contact with a quorum: a majority of the voters, including the
@@ -390,10 +403,10 @@ impl Leader {
         let uncommitted_bytes = self.uncommitted_bytes.saturating_add(batch_bytes);
         if len > shared.config.command_bytes {
             Some(Refusal::TooLarge)
-        } else if let Some(transfer) = &self.transfer {
+        } else if let Some(target) = self.blocking_transfer() {
             // The transfer target must catch up, so the log must stop growing (dissertation 3.10).
             // The caller waits or retries at the target.
-            Some(Refusal::NotLeader { hint: Some(transfer.to) })
+            Some(Refusal::NotLeader { hint: Some(target) })
         } else if shared.disk_full
             || !frees_space && (shared.low_disk || !self.quorum_has_space(shared))
         {
@@ -414,11 +427,13 @@ impl Leader {
         if !self.peers.values().any(|p| p.low_disk) {
             return true;
         }
-        let since = shared.now.saturating_sub(shared.config.election_max);
         let is_new = |p: &Progress| shared.now < p.added_at + shared.config.heartbeat;
         let (_, membership) = shared.log.membership();
         let has_space = |m| match self.peers.get(&m) {
-            Some(p) => !p.low_disk && p.replied_at.map_or(is_new(p), |at| at >= since),
+            Some(p) => {
+                !p.low_disk
+                    && (p.is_responsive(shared.now, shared) || p.replied_at.is_none() && is_new(p))
+            }
             None => m == shared.config.member && !shared.low_disk,
         };
         quorum::reached(membership, |m| u64::from(has_space(m))) > 0
@@ -427,6 +442,7 @@ impl Leader {
     /// Updates backpressure, reads and lease grants after the commit index rose from `old` to
     /// `index`.
     fn on_committed(&mut self, old: Index, index: Index, shared: &mut Shared) {
+        self.commit_time.on_complete(index.0, shared.now);
         let first = old.next().max(self.counted_from);
         if first <= index {
             let freed = shared.log.tail().weight_of(first, index);
@@ -441,6 +457,9 @@ impl Leader {
             // quorum that acknowledged this entry.
             self.reads.own_term_committed(index);
             shared.lease_grants.release_before(shared.term());
+            shared.timeouts.on_commit(shared.now);
+            // The timeouts may have become shorter.
+            self.quorum_check_at = 0;
         }
     }
 
@@ -459,10 +478,10 @@ impl Leader {
             return false;
         }
         let (_, membership) = shared.log.membership();
-        let since = shared.now.saturating_sub(shared.config.election_max);
         // The leader is not in `peers`, so it counts as receiving entries but not as responsive.
         let receives_entries = |m| self.peers.get(&m).is_none_or(|p| !p.misses_entries());
-        let responsive = |m| self.peers.get(&m).is_some_and(|p| p.replied_at >= Some(since));
+        let responsive =
+            |m| self.peers.get(&m).is_some_and(|p| p.is_responsive(shared.now, shared));
         quorum::reached(membership, |m| u64::from(receives_entries(m))) == 0
             && quorum::reached(membership, |m| u64::from(responsive(m))) > 0
     }

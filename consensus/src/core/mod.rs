@@ -51,7 +51,7 @@
 //! |---|---|---|
 //! | snapshots | Raft section 7 | `snapshot.rs` |
 //! | joint consensus | Raft section 6, dissertation 4.3 | `reconfigure.rs` |
-//! | learner catch-up | dissertation 4.2.1 | `catch_up.rs` |
+//! | members that keep up | dissertation 4.2.1 | `catch_up.rs` |
 //! | pre-vote, leader stickiness | dissertation 9.6, 4.2.3 | `election.rs` |
 //! | leadership transfer | dissertation 3.10 | `transfer.rs` |
 //! | check-quorum | dissertation 6.2 | `leader.rs` |
@@ -59,6 +59,7 @@
 //! | asynchronous writes, pipelining | dissertation 10.2 | `disk.rs`, `progress.rs` |
 //! | lease reads | Holdfast variant of dissertation 6.4.1 | `lease.rs` |
 //! | fast failover | Holdfast | `failover.rs` |
+//! | adaptive election timeouts | Holdfast | `timeouts.rs` |
 //! | failed, full and stalled disks | Holdfast | `recovery.rs`, `stall.rs` |
 //! | repair of corrupt entries | Holdfast, see [`crate::damage`] | `corruption.rs`, `repair.rs` |
 //! | log time for TTLs | Holdfast | `log_clock.rs` |
@@ -85,6 +86,7 @@ mod election;
 mod failover;
 mod fingerprint;
 mod follower;
+mod latency;
 mod leader;
 mod lease;
 mod log_clock;
@@ -103,6 +105,7 @@ mod snapshot;
 mod stall;
 mod status;
 mod tail;
+mod timeouts;
 mod transfer;
 
 use crate::damage::CorruptEntry;
@@ -431,10 +434,10 @@ impl Core {
         let role = match &self.role {
             Role::Follower(role) => {
                 let waits = self.shared.leader.is_some() || self.shared.can_campaign();
-                waits.then_some(role.deadline)
+                (waits && role.paused_at.is_none()).then_some(role.deadline)
             }
             Role::PreCandidate(role) => Some(role.deadline.min(role.resend_at)),
-            Role::Candidate(role) => role.deadline,
+            Role::Candidate(role) => role.deadline.map(|at| at.min(role.resend_at)),
             Role::Leader(leader) => leader.deadline(&self.shared),
         };
         [repair, role, self.shared.acks_blocked_until()].into_iter().flatten().min()
@@ -547,7 +550,7 @@ impl Core {
         self.shared.log.membership()
     }
 
-    /// True while a write to the log takes so long that a leader would step down.
+    /// True while a write to the log takes longer than an election and much longer than usual.
     #[doc(hidden)]
     #[must_use]
     pub fn write_stalled(&self) -> bool {

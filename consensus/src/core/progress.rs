@@ -4,6 +4,7 @@
 //! The states probe, replicate and snapshot correspond to those of etcd/raft.
 
 use super::catch_up::CatchUp;
+use super::latency::Stopwatch;
 use super::shared::Shared;
 use crate::entries::Entries;
 use crate::io::Effect;
@@ -65,6 +66,8 @@ pub(crate) struct Progress {
     /// True if this leader, being unfit, has tried to transfer leadership to the peer.
     pub(crate) was_offered: bool,
     pub(crate) catch_up: CatchUp,
+    /// The time from a heartbeat to its reply.
+    pub(crate) round_trip: Stopwatch,
     /// The number of consecutive rejections while entries were in flight. It is reset when
     /// `matched` advances, so a disk that is merely slow counts at most once. It stays zero while
     /// the peer is low on space, because the peer then drops entries itself and the link is not at
@@ -121,6 +124,7 @@ impl Progress {
             low_disk: false,
             was_offered: false,
             catch_up: CatchUp::new(next.prev(), now),
+            round_trip: Stopwatch::default(),
             missed_appends: 0,
             overtaking: VecDeque::new(),
             overdue: 0,
@@ -139,6 +143,16 @@ impl Progress {
     /// When the peer last replied, or when it was added if it has never replied.
     pub(crate) fn last_contact(&self) -> Micros {
         self.replied_at.unwrap_or(self.added_at)
+    }
+
+    /// True if the peer has replied within an election timeout before `now`.
+    pub(crate) fn is_responsive(&self, now: Micros, shared: &Shared) -> bool {
+        self.replied_at.is_some_and(|at| now.saturating_sub(at) <= shared.timeouts.max())
+    }
+
+    /// True if the peer is responsive, and its process was not reported down since.
+    pub(crate) fn is_up(&self, now: Micros, shared: &Shared) -> bool {
+        self.down_after_round.is_none() && self.is_responsive(now, shared)
     }
 
     /// The snapshot transfer to the peer, if there is one.
@@ -340,6 +354,7 @@ impl Progress {
         }
         let prev = unconfirmed.unwrap_or(self.matched);
         self.send(to, prev, Entries::empty(), cx);
+        self.round_trip.on_start(*cx.round, now);
         if stalled && unconfirmed.is_some() {
             self.overtaking.truncate(OVERTAKING_MAX - 1);
             self.overtaking.push_front(*cx.round);
@@ -457,6 +472,7 @@ impl Progress {
     /// Records a reply of the current term, whether it reports success or not.
     pub(crate) fn on_reply(&mut self, round: u64, low_disk: bool, now: Micros) {
         self.replied_at = Some(now);
+        self.round_trip.on_complete(round, now);
         self.replied_round = self.replied_round.max(round);
         self.down_after_round = self.down_after_round.filter(|last| round <= *last);
         self.low_disk = low_disk;

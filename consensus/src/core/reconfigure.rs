@@ -8,7 +8,6 @@ use super::leader::Leader;
 use super::progress::Progress;
 use super::role::{Role, Transition};
 use super::shared::Shared;
-use super::transfer::Transfer;
 use crate::change::{self, Change, ChangeRefusal, next_step};
 use crate::event::StepDown;
 use crate::io::{Effect, Input};
@@ -110,7 +109,7 @@ impl Leader {
         shared: &Shared,
     ) -> Result<(), ChangeRefusal> {
         let (at, from) = shared.log.membership();
-        let target = self.transfer.as_ref().map(|transfer| transfer.to);
+        let target = self.blocking_transfer();
         if target.is_some() || self.is_leaving(shared) && from.outgoing.is_empty() {
             return Err(ChangeRefusal::NotLeader { hint: target });
         }
@@ -128,29 +127,26 @@ impl Leader {
         Ok(())
     }
 
-    /// Rejects a change that could not be committed promptly. Every new voter must have caught up
-    /// (dissertation 4.2.1). Holdfast also requires both majorities to be responsive, because the
-    /// change would otherwise block all writes.
+    /// Rejects a change that could not be committed promptly. Every new voter must keep up
+    /// (dissertation 4.2.1). Holdfast also requires that of both majorities, because the change
+    /// would otherwise block all writes.
     fn check_quorums_available(
         &self,
         first: &Membership,
         shared: &Shared,
     ) -> Result<(), ChangeRefusal> {
-        let me = shared.config.member;
-        let since = shared.now.saturating_sub(shared.config.election_max);
-        let up = |m: MemberId| self.peers.get(&m).filter(|peer| peer.down_after_round.is_none());
-        let responsive = |m| m == me || up(m).is_some_and(|peer| peer.replied_at >= Some(since));
-        if quorum::reached(first, |m| u64::from(responsive(m))) == 0 {
-            let silent = quorum::missing(first, responsive);
+        let keeps_up = |m| self.keeps_up(m, shared.now, shared);
+        let (_, from) = shared.log.membership();
+        let is_new = |m| !from.voters.contains(&m);
+        // A new voter that responds gets the more specific rejection below.
+        let responds = |m| self.peers.get(&m).is_some_and(|peer| peer.is_up(shared.now, shared));
+        let counts = |m| keeps_up(m) || is_new(m) && responds(m);
+        if quorum::reached(first, |m| u64::from(counts(m))) == 0 {
+            let silent = quorum::missing(first, counts);
             let silent = silent.into_iter().map(|m| first.name_of(m)).collect();
             return Err(ChangeRefusal::NoMajority { silent });
         }
-        let (_, from) = shared.log.membership();
-        let lags = |m: &&MemberId| {
-            let caught_up = up(**m).is_some_and(|peer| peer.catch_up.is_caught_up(shared));
-            !from.voters.contains(m) && !caught_up
-        };
-        match first.voters.iter().find(lags) {
+        match first.voters.iter().find(|m| is_new(**m) && !keeps_up(**m)) {
             Some(m) => Err(ChangeRefusal::Behind { member: first.name_of(*m) }),
             None => Ok(()),
         }
@@ -226,8 +222,8 @@ impl Leader {
         }
         if self.transfer.is_none() {
             // Starting a transfer stops proposals, so that a voter can catch up.
-            let to = self.successor(shared, |_| true);
-            self.transfer = to.map(|to| Transfer::new(to, shared));
+            let to = self.successor(shared, |_, _| true);
+            self.transfer = to.map(|to| self.new_transfer(to, shared));
         }
         match self.may_transfer(shared) && self.send_timeout_now_to_caught_up(shared) {
             true => Transition::StepDown(StepDown::Removed),

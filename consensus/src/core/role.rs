@@ -22,12 +22,21 @@ pub(crate) struct Follower {
     pub(crate) timeout: Micros,
     /// When to start a pre-vote: at `timeout`, or earlier in a fast failover.
     pub(crate) deadline: Micros,
+    /// When this member granted a vote that is not durable yet. Its timer does not run meanwhile.
+    pub(crate) paused_at: Option<Micros>,
 }
 
 impl Follower {
     /// A follower whose election timeout expires at `timeout`.
     pub(crate) const fn until(timeout: Micros) -> Self {
-        Self { timeout, deadline: timeout }
+        Self { timeout, deadline: timeout, paused_at: None }
+    }
+
+    /// Continues a paused timer with the time that it had left.
+    pub(crate) const fn resume(&mut self, now: Micros) {
+        if let Some(paused_at) = self.paused_at.take() {
+            *self = Self::until(self.timeout + (now - paused_at));
+        }
     }
 }
 
@@ -52,6 +61,8 @@ pub(crate) struct Candidate {
     /// When the election times out. It is `None` until this member's vote is durable, because a
     /// slow disk must not cause repeated term increments.
     pub(crate) deadline: Option<Micros>,
+    /// When to repeat the request to voters that have not replied. It counts only with a `deadline`.
+    pub(crate) resend_at: Micros,
     /// The reply from each voter. This member's vote is added once it is durable.
     pub(crate) votes: BTreeMap<MemberId, bool>,
     /// The voters that still need a request.

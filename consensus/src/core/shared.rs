@@ -9,6 +9,7 @@ use super::lease::LeaseGrants;
 use super::log_clock::LogClock;
 use super::log_view::LogView;
 use super::repair::Repair;
+use super::timeouts::Timeouts;
 use super::transfer::Applying;
 use crate::entries::Entries;
 use crate::event::{Cut, Event};
@@ -35,6 +36,7 @@ pub(crate) struct IncomingSnapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct Shared {
     pub(crate) config: CoreConfig,
+    pub(crate) timeouts: Timeouts,
     pub(crate) rng: SplitMix64,
     /// Time of the current step.
     pub(crate) now: Micros,
@@ -112,6 +114,7 @@ impl Shared {
         // The commit index always refers to an entry whose term is known.
         let commit = log.known_at_or_below(floor).index;
         Self {
+            timeouts: Timeouts::new(&config),
             config,
             rng: SplitMix64::new(seed),
             now,
@@ -179,6 +182,7 @@ impl Shared {
         self.hard_seq = self.disk.stage_hard(hard);
         if hard.term > old.term {
             self.deferred.retain_current(&hard);
+            self.timeouts.on_new_term(self.now);
         }
     }
 
@@ -296,7 +300,7 @@ impl Shared {
 
     /// Returns the time at which a new, randomised election timeout expires (Raft 5.2).
     pub(crate) fn election_deadline(&mut self) -> Micros {
-        self.now + self.rng.between(self.config.election_min, self.config.election_max)
+        self.now + self.rng.between(self.timeouts.min(), self.timeouts.max())
     }
 
     /// Sets (or forgets) the leader of the current term.

@@ -3,16 +3,20 @@
 //!
 //! A write is stalled if it takes longer than an election and much longer than usual. The threshold
 //! adapts to the disk, so disks that are always slow do not depose leaders.
+//!
+//! Invariant: a leader resigns for a stalled write only if the other voters have committed its
+//! entries, and much sooner. Otherwise its successor would be as slow, or would need this disk.
 
+use super::leader::Leader;
 use super::shared::Shared;
-use crate::types::Micros;
+use crate::types::{Micros, Seq};
 use std::collections::VecDeque;
 
 /// The number of recent writes in the moving percentile.
 const WINDOW: usize = 128;
 /// The percentile is recomputed after this many writes, once there are enough samples.
 const RECOMPUTE_EVERY: usize = 16;
-/// How many times longer than its 99th percentile a write may take.
+/// How many times longer a write may take than its 99th percentile, and than it took the others.
 const STALL_FACTOR: Micros = 4;
 
 /// The latencies of recent writes, from issue to completion.
@@ -55,22 +59,49 @@ fn p99(times: impl ExactSizeIterator<Item = Micros>) -> Micros {
 }
 
 impl Shared {
-    /// How long a write may be outstanding: the longer of an election timeout and four times the
-    /// 99th percentile, but at most the configured limit.
+    /// How long a write may be outstanding: four times the 99th percentile up to the configured
+    /// limit, but at least an election timeout.
     fn stall_timeout(&self) -> Micros {
         let adaptive = self.disk.times().p99().saturating_mul(STALL_FACTOR);
-        self.config.election_max.max(adaptive).min(self.config.write_stall)
+        adaptive.min(self.config.write_stall).max(self.config.election_max)
     }
 
     /// When the oldest pending write exceeds that time. A sole voter has no limit, because nobody
     /// could take over.
-    pub(crate) fn stall_deadline(&self) -> Option<Micros> {
+    fn stall_deadline(&self) -> Option<Micros> {
         let oldest = self.disk.oldest_pending_at().filter(|_| !self.is_sole_voter());
         oldest.map(|at| at.saturating_add(self.stall_timeout()))
     }
 
     pub(crate) fn write_stalled(&self) -> bool {
         self.stall_deadline().is_some_and(|at| self.now >= at)
+    }
+}
+
+/// A pending write of the leader whose entries the other voters have committed.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Overtaken {
+    seq: Seq,
+    /// From this time on, the write has taken much longer than it took them.
+    is_slower_from: Micros,
+}
+
+impl Leader {
+    /// Records when the entries of the oldest pending write are committed without it.
+    pub(crate) fn record_overtaken_write(&mut self, shared: &Shared) {
+        let Some(write) = shared.disk.pending().front() else { return };
+        let is_committed = write.end.is_some_and(|end| end.index <= shared.commit());
+        if is_committed && self.overtaken.is_none_or(|known| known.seq != write.seq) {
+            let is_slower_from = write.at + STALL_FACTOR * (shared.now - write.at);
+            self.overtaken = Some(Overtaken { seq: write.seq, is_slower_from });
+        }
+    }
+
+    /// When this leader resigns, unless its oldest pending write completes first.
+    pub(crate) fn resign_deadline(&self, shared: &Shared) -> Option<Micros> {
+        let write = shared.disk.pending().front()?;
+        let overtaken = self.overtaken.filter(|known| known.seq == write.seq)?;
+        Some(shared.stall_deadline()?.max(overtaken.is_slower_from))
     }
 }
 

@@ -37,12 +37,48 @@ impl Core {
         leader.peers.iter().map(status).collect()
     }
 
+    /// The peers that have recently made this leader's entries durable. Empty unless this replica leads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_up(&self, now: Micros) -> Vec<MemberId> {
+        let Role::Leader(leader) = &self.role else { return Vec::new() };
+        leader.peers.keys().copied().filter(|m| leader.keeps_up(*m, now, &self.shared)).collect()
+    }
+
+    /// The longest election timeout now. It exceeds the configured one after failed elections.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn election_timeout(&self) -> Micros {
+        self.shared.timeouts.max()
+    }
+
+    /// The fastest of the recent log writes, if all took longer than the shortest configured election timeout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn slow_disk(&self) -> Option<Micros> {
+        self.shared.disk.latency.lasting_above(self.shared.config.election_min)
+    }
+
+    /// The same for the round trips to each responsive voter. Empty unless this replica leads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn slow_links(&self) -> Vec<(MemberId, Micros)> {
+        let Role::Leader(leader) = &self.role else { return Vec::new() };
+        let shared = &self.shared;
+        let slow = |(member, peer): (&MemberId, &Progress)| {
+            let round_trip = peer.round_trip.latency.lasting_above(shared.config.election_min)?;
+            let counts = self.membership().1.is_voter(*member) && peer.is_up(shared.now, shared);
+            counts.then_some((*member, round_trip))
+        };
+        leader.peers.iter().filter_map(slow).collect()
+    }
+
     /// When this member's election timer expires, if it is running.
     #[doc(hidden)]
     #[must_use]
     pub fn election_timer(&self) -> Option<Micros> {
         let deadline = match &self.role {
-            Role::Follower(role) => Some(role.deadline),
+            Role::Follower(role) => role.paused_at.is_none().then_some(role.deadline),
             Role::PreCandidate(role) => Some(role.deadline),
             Role::Candidate(role) => role.deadline,
             Role::Leader(_) => None,

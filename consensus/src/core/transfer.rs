@@ -1,8 +1,10 @@
 //! Leadership transfer (dissertation 3.10).
 //!
 //! The leader stops accepting proposals, replicates its entire log to the target, and sends it
-//! TimeoutNow. If the target has not taken over within an election timeout, the leader aborts the
-//! transfer and resumes.
+//! TimeoutNow. If the target has not taken over in the time that a catch-up round may take, about
+//! an election timeout, the leader aborts the transfer and resumes.
+//!
+//! Invariant: a requested transfer blocks proposals only once its target keeps up (`catch_up.rs`).
 
 use super::Core;
 use super::leader::Leader;
@@ -32,30 +34,42 @@ pub(crate) struct Transfer {
     pub(crate) to: MemberId,
     /// When the leader aborts the transfer.
     pub(crate) deadline: Micros,
+    /// True while a requested transfer waits for its target to keep up.
+    pub(crate) awaits_target: bool,
     /// When TimeoutNow was last sent to the target.
     timeout_now_sent_at: Option<Micros>,
     /// True if the leader started it because applying had stalled.
     pub(crate) is_for_stall: bool,
 }
 
-impl Transfer {
-    /// Starts a transfer.
-    pub(crate) fn new(to: MemberId, shared: &Shared) -> Self {
-        let deadline = shared.now + shared.config.election_max;
-        Self { to, deadline, timeout_now_sent_at: None, is_for_stall: false }
-    }
-}
-
 impl Leader {
+    /// A transfer that blocks proposals from now on.
+    pub(crate) fn new_transfer(&self, to: MemberId, shared: &Shared) -> Transfer {
+        Transfer {
+            to,
+            deadline: shared.now + self.catch_up_limit(shared),
+            awaits_target: false,
+            timeout_now_sent_at: None,
+            is_for_stall: false,
+        }
+    }
+
+    /// The target of the transfer that blocks proposals, if there is one.
+    pub(crate) fn blocking_transfer(&self) -> Option<MemberId> {
+        self.transfer.as_ref().filter(|t| !t.awaits_target).map(|t| t.to)
+    }
+
     /// Sends TimeoutNow once the target has the entire log. Repeats it every heartbeat interval, in
     /// case it is lost. A leader whose stall has ended sends no more.
     ///
     /// Invariant: the leader relinquishes its lease before the target can campaign.
     pub(crate) fn advance_transfer(&mut self, shared: &mut Shared) {
-        if self.transfer.is_none() || !self.may_transfer(shared) {
+        let Some(Transfer { to, awaits_target, .. }) = self.transfer else { return };
+        if !self.may_transfer(shared) || awaits_target && !self.keeps_up(to, shared.now, shared) {
             return;
         }
         let Some(transfer) = &mut self.transfer else { return };
+        transfer.awaits_target = false;
         // The transfer still lasts until its deadline, because the target may be campaigning already.
         if transfer.is_for_stall && shared.applying != Applying::Stalled {
             return;
@@ -70,7 +84,7 @@ impl Leader {
         }
         transfer.timeout_now_sent_at = Some(shared.now);
         self.lease.relinquish();
-        let (to, within) = (transfer.to, transfer.deadline.saturating_sub(shared.now));
+        let within = transfer.deadline.saturating_sub(shared.now);
         shared.send_urgent(to, Message::TimeoutNow { term: shared.term(), last, within });
     }
 
@@ -80,13 +94,12 @@ impl Leader {
     pub(crate) fn successor(
         &self,
         shared: &Shared,
-        eligible: impl Fn(&Progress) -> bool,
+        eligible: impl Fn(MemberId, &Progress) -> bool,
     ) -> Option<MemberId> {
         let (_, membership) = shared.log.membership();
-        let since = shared.now.saturating_sub(shared.config.election_max);
         let suitable = |(member, peer): &(&MemberId, &Progress)| {
-            let responsive = peer.replied_at.is_some_and(|at| at >= since);
-            membership.voters.contains(member) && responsive && eligible(peer)
+            let responsive = peer.is_responsive(shared.now, shared);
+            membership.voters.contains(member) && responsive && eligible(**member, peer)
         };
         let best = self.peers.iter().filter(suitable).max_by_key(|(_, p)| (!p.low_disk, p.matched));
         best.map(|(member, _)| *member)
@@ -104,15 +117,17 @@ impl Leader {
         if !is_unfit || self.transfer.is_some() || shared.now < self.transfer_retry_at {
             return;
         }
-        let may_do_better = |peer: &Progress| is_stalled || !peer.low_disk;
-        let untried = self.successor(shared, |peer| may_do_better(peer) && !peer.was_offered);
+        let may_do_better = |member, peer: &Progress| {
+            (is_stalled || !peer.low_disk) && self.keeps_up(member, shared.now, shared)
+        };
+        let untried = self.successor(shared, |m, peer| may_do_better(m, peer) && !peer.was_offered);
         let Some(to) = untried.or_else(|| self.successor(shared, may_do_better)) else { return };
         for (member, peer) in &mut self.peers {
             // Start over once every voter has had an offer.
             peer.was_offered = *member == to || peer.was_offered && untried.is_some();
         }
-        let transfer = Transfer { is_for_stall: is_stalled, ..Transfer::new(to, shared) };
-        self.transfer_retry_at = transfer.deadline + shared.config.election_max;
+        let transfer = Transfer { is_for_stall: is_stalled, ..self.new_transfer(to, shared) };
+        self.transfer_retry_at = transfer.deadline + self.catch_up_limit(shared);
         self.transfer = Some(transfer);
         shared.mark(if is_stalled {
             Mark::HandingOverForApplyStall
@@ -131,7 +146,7 @@ impl Leader {
         let notified =
             self.transfer.as_ref().filter(|t| t.timeout_now_sent_at.is_some()).map(|t| t.to);
         let notified = notified.filter(|to| self.peers.get(to).is_some_and(&eligible));
-        notified.or_else(|| self.successor(shared, eligible))
+        notified.or_else(|| self.successor(shared, |_, peer| eligible(peer)))
     }
 
     /// Sends TimeoutNow to a voter that has the entire log. Returns false if there is none.
@@ -189,11 +204,12 @@ impl Core {
     }
 
     /// Returns the voter to which this member would transfer leadership on shutdown. Returns `None`
-    /// if it is not the leader or no other voter responds.
+    /// if it is not the leader or no other voter keeps up.
     #[must_use]
     pub fn successor(&self) -> Option<MemberId> {
         let Role::Leader(leader) = &self.role else { return None };
-        leader.successor(&self.shared, |_| true)
+        let shared = &self.shared;
+        leader.successor(shared, |member, _| leader.keeps_up(member, shared.now, shared))
     }
 
     /// Starts a transfer to `to`, if that is another voter and no transfer is in progress.
@@ -207,6 +223,7 @@ impl Core {
         if !may_lead || leader.transfer.is_some() {
             return shared.drop_with(Dropped::TransferTarget);
         }
-        leader.transfer = Some(Transfer::new(to, shared));
+        let awaits_target = !leader.keeps_up(to, shared.now, shared);
+        leader.transfer = Some(Transfer { awaits_target, ..leader.new_transfer(to, shared) });
     }
 }

@@ -207,7 +207,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             // down if it loses that quorum (dissertation 6.2).
             let fresh = self
                 .contact()
-                .is_some_and(|contact| contact.at + self.config.core.election_max >= self.now);
+                .is_some_and(|contact| contact.at + self.core.election_timeout() >= self.now);
             if self.core.committed_own_term() && fresh {
                 return None;
             }

@@ -136,3 +136,45 @@ fn rejected_pre_vote_is_repeated_before_the_election_timeout() {
     let out = rig.deliver(B, vote_request(5, true, (3, 1), false));
     assert!(sent_to(&out, B).ends_with(&request));
 }
+
+#[test]
+fn voter_does_not_time_out_while_its_vote_is_syncing() {
+    let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+    rig.deliver(B, vote_request(6, false, (4, 1), false));
+    assert_eq!(sent(&rig.after(10_000_000)), []);
+    assert_eq!(sent(&rig.sync()), [(B, vote(6, false, 6, true))]);
+    let left = rig.core.next_deadline().expect("the timer runs again") - rig.now;
+    assert!((150_000..300_000).contains(&left), "{left}");
+    rig.after(100_000);
+    let deadline = rig.core.next_deadline();
+    rig.deliver(B, vote_request(6, false, (4, 1), false));
+    assert_eq!(rig.core.next_deadline(), deadline, "a repeated request does not hold the voter");
+}
+
+#[test]
+fn candidate_with_long_timeouts_repeats_its_request() {
+    let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+    for term in 6..10 {
+        while rig.core.role() != RoleKind::PreCandidate {
+            rig.expire();
+        }
+        rig.deliver(B, vote(term, true, term, true));
+        rig.sync();
+    }
+    assert_eq!(rig.core.election_timeout(), 2_400_000);
+    rig.deliver(C, vote(9, false, 9, false));
+    let asked_at = rig.now;
+    assert_eq!(sent(&rig.expire()), [(B, vote_request(9, false, (4, 1), false))]);
+    assert_eq!(rig.now - asked_at, 300_000);
+}
+
+#[test]
+fn candidate_allows_for_voters_with_a_disk_like_its_own() {
+    let mut rig = Rig::follower(3, 4, &[(4, 1)]);
+    campaign(&mut rig);
+    rig.now += 2_000_000;
+    rig.sync();
+    rig.after(2_000_000);
+    rig.deliver(B, vote(5, false, 5, true));
+    assert_eq!(rig.core.role(), RoleKind::Leader);
+}

@@ -282,8 +282,9 @@ fn stall_timeout(stages: &[u64]) -> u64 {
     let mut rig = Rig::leader(3, 5, &[(4, 1)]);
     rig.deliver(B, ack(5, 1, (5, 2)));
     let quorum = |rig: &mut Rig| {
-        rig.deliver(B, ack(5, 1, (5, 2)));
-        rig.deliver(C, ack(5, 1, (5, 2)));
+        let last = (5, rig.core.last().index.0);
+        rig.deliver(B, ack(5, 1, last));
+        rig.deliver(C, ack(5, 1, last));
     };
     for (n, latency) in (0..).zip(stages.iter().flat_map(|latency| [*latency; 200])) {
         rig.propose(n..n + 1);
@@ -295,7 +296,7 @@ fn stall_timeout(stages: &[u64]) -> u64 {
     }
     rig.propose(90_000..90_001);
     let started = rig.now;
-    while rig.core.role() == RoleKind::Leader {
+    while rig.core.role() == RoleKind::Leader && rig.now < started + 60_000_000 {
         rig.after(10_000);
         quorum(&mut rig);
     }
@@ -315,21 +316,39 @@ fn stall_timeout_adapts_to_disk_latency() {
     );
 }
 
-/// Heartbeats need no disk, so only a timeout on the oldest write can detect a stall.
-#[test]
-fn stalled_leader_steps_down() {
+/// Stalls the leader's write of entry 3, which these followers make durable after `delay`. Returns
+/// the time after which the leader steps down, if it does so within a minute.
+fn resigns_after(durable_on: &[MemberId], delay: u64) -> Option<u64> {
     let mut rig = Rig::leader(3, 5, &[(4, 1)]);
     rig.deliver(B, ack(5, 1, (5, 2)));
     rig.propose(1..2);
-    let mut out = Vec::new();
-    for _ in 0..80 {
-        out.extend(rig.after(25_000));
-        rig.deliver(B, ack(5, 1, (5, 2)));
-        rig.deliver(C, ack(5, 1, (5, 2)));
+    let started = rig.now;
+    let resignation = Event::SteppedDown { term: Term(5), why: StepDown::WriteStalled };
+    while rig.now < started + 60_000_000 {
+        if events(&rig.after(25_000)).contains(&resignation) {
+            assert_eq!(rig.core.role(), RoleKind::Follower);
+            return Some(rig.now - started);
+        }
+        for peer in [B, C] {
+            let is_durable = durable_on.contains(&peer) && rig.now >= started + delay;
+            rig.deliver(peer, ack(5, 1, (5, 2 + u64::from(is_durable))));
+        }
     }
-    let why = StepDown::WriteStalled;
-    assert!(events(&out).contains(&Event::SteppedDown { term: Term(5), why }));
-    assert_eq!(rig.core.role(), RoleKind::Follower);
+    assert_eq!(rig.core.role(), RoleKind::Leader);
+    None
+}
+
+/// Heartbeats need no disk, so only a timeout on the oldest write can detect a stall.
+#[test]
+fn stalled_leader_steps_down() {
+    assert_eq!(resigns_after(&[B, C], 0), Some(300_000));
+}
+
+#[test]
+fn stalled_leader_stays_unless_the_others_do_better() {
+    assert_eq!(resigns_after(&[], 0), None, "their disks have stalled too");
+    assert_eq!(resigns_after(&[B], 0), None, "a successor would need this disk");
+    assert_eq!(resigns_after(&[B, C], 2_500_000), Some(10_000_000), "they are slow too");
 }
 
 #[test]
@@ -348,11 +367,12 @@ fn stalled_leader_transfers_to_most_current_voter() {
     for (ahead, behind) in [(B, C), (C, B)] {
         let mut rig = Rig::leader(3, 5, &[(4, 1)]);
         rig.deliver(ahead, ack(5, 1, (5, 2)));
-        rig.propose(1..3);
+        rig.propose(1..2);
+        rig.propose(2..4);
         let mut out = Vec::new();
         for _ in 0..80 {
-            rig.deliver(ahead, ack(5, 1, (5, 3)));
-            rig.deliver(behind, ack(5, 1, (5, 2)));
+            rig.deliver(ahead, ack(5, 1, (5, 4)));
+            rig.deliver(behind, ack(5, 1, (5, 3)));
             out.extend(rig.after(25_000));
         }
         let targets = out.iter().filter_map(|effect| match effect {
@@ -361,6 +381,6 @@ fn stalled_leader_transfers_to_most_current_voter() {
             }
             _ => None,
         });
-        assert_eq!(targets.collect::<Vec<_>>(), [(ahead, LogId::new(5, 3))]);
+        assert_eq!(targets.collect::<Vec<_>>(), [(ahead, LogId::new(5, 4))]);
     }
 }

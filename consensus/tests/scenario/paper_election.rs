@@ -243,6 +243,7 @@ fn leader_reset_starts_pre_vote_once_per_timeout() {
 #[test]
 fn timeout_now_requires_caught_up_target() {
     let mut rig = Rig::leader(3, 5, &[(4, 1)]);
+    rig.deliver(B, ack(5, 1, (4, 1)));
     let out = rig.step(Input::Transfer { to: B });
     assert_eq!(sent_to(&out, B), [], "B does not hold the last entry yet");
     let out = rig.propose(1..2);
