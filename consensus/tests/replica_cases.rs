@@ -4,6 +4,10 @@
 mod bursts;
 #[path = "replica_cases/changes.rs"]
 mod changes;
+#[path = "replica_cases/lost_forwards.rs"]
+mod lost_forwards;
+#[path = "replica_cases/slowness.rs"]
+mod slowness;
 
 use crate::common::replica_cases::{cluster, lose_state};
 use crate::world::{MS, SECOND, World, advance, config, write};
@@ -620,21 +624,4 @@ fn leadership_transfer_rejects_no_write() {
     assert_eq!(world.leader(), Some(target));
     assert!(world.rejected.is_empty(), "{:?}", world.rejected);
     assert_eq!(world.acked.len(), before + 30, "as soon as there is a leader: {:?}", world.stats);
-}
-
-/// Only progress depends on time (dissertation 3.9).
-#[test]
-fn stable_leader_needs_latency_below_election_timeout() {
-    let mut world = World::new(1, 3, config(MemberId(1)));
-    // A round trip takes longer than the longest election timeout.
-    world.faults.latency = 200 * MS;
-    advance(&mut world, 5 * SECOND);
-    assert_eq!((world.stats.get("elected"), world.status(0).commit.0), (0, 0));
-    // A round trip takes less than a tenth of the shortest one.
-    world.faults.latency = 5 * MS;
-    advance(&mut world, 2 * SECOND);
-    write(&mut world, 0, 10);
-    advance(&mut world, 5 * SECOND);
-    assert_eq!((world.stats.get("elected"), world.acked.len()), (1, 10));
-    world.check_converged();
 }

@@ -12,6 +12,7 @@
 
 use super::Replica;
 use super::confirm::{Query, QueryStep, confirm_result};
+use super::inquiry::Inquiries;
 use super::io::{Call, ReplicaEffect};
 use crate::event::RoleKind;
 use crate::fault::Refusal;
@@ -24,8 +25,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The bytes charged for each pending call in addition to its command.
 const WAITER_BYTES: usize = 256;
-/// A forwarded call's result of more bytes than this is sent with bulk priority.
-const LARGE_RESULT_BYTES: usize = 16 << 10;
 /// How long a call still waits for its outcome after its entry was truncated or its leader was
 /// replaced.
 pub(super) const LOST_LEADER_GRACE: Micros = 1_000_000;
@@ -51,7 +50,7 @@ pub(super) enum CallState {
     /// Appended to the log as this entry, and waiting to be committed and applied.
     Appended(LogId),
     /// Forwarded to the leader of `term`, and waiting for its response.
-    Forwarded { to: MemberId, term: Term, command: Bytes },
+    Forwarded { to: MemberId, term: Term, command: Bytes, inquiries: Inquiries },
     /// Committed, and waiting to be applied locally so that the client can read its own write.
     Committed { at: LogId, result: Bytes },
     /// A read that is waiting for a leader.
@@ -75,7 +74,8 @@ enum IndexedBy {
     Appended(LogId),
     AwaitsApply(Index),
     AwaitsLeader,
-    Forwarded(Bytes),
+    /// A forwarded write, with its command if that is unique.
+    Forwarded(Option<Bytes>),
     Answerable,
     Changing,
     Nothing,
@@ -109,8 +109,8 @@ impl Waiter {
             CallState::AwaitsLeader(_)
             | CallState::ReadAwaitsLeader
             | CallState::ReadForwarded { .. } => IndexedBy::AwaitsLeader,
-            CallState::Forwarded { command, .. } if self.unique => {
-                IndexedBy::Forwarded(command.clone())
+            CallState::Forwarded { command, .. } => {
+                IndexedBy::Forwarded(self.unique.then(|| command.clone()))
             }
             CallState::Confirm(query) => match &query.step {
                 QueryStep::AwaitsLeader | QueryStep::Forwarded { .. } => IndexedBy::AwaitsLeader,
@@ -124,7 +124,6 @@ impl Waiter {
             CallState::Changing(_) => IndexedBy::Changing,
             CallState::Held(_)
             | CallState::Proposed(_)
-            | CallState::Forwarded { .. }
             | CallState::Reading
             | CallState::Transfer(_) => IndexedBy::Nothing,
         }
@@ -158,7 +157,7 @@ pub(super) struct Calls {
     appended: BTreeMap<(Index, Term), u64>,
     await_apply: BTreeSet<(Index, u64)>,
     forwarded: BTreeMap<Bytes, u64>,
-    /// Calls that try again when a leader appears, or at `retry_at`.
+    /// Calls that try again or inquire when a leader appears, or at `retry_at`.
     await_leader: BTreeSet<u64>,
     retry_at: Option<Micros>,
     /// Queries for which this leader has confirmed its leadership and applied the read index.
@@ -229,7 +228,10 @@ impl Calls {
             IndexedBy::Appended(at) => drop(self.appended.insert((at.index, at.term), id)),
             IndexedBy::AwaitsApply(index) => drop(self.await_apply.insert((index, id))),
             IndexedBy::AwaitsLeader => drop(self.await_leader.insert(id)),
-            IndexedBy::Forwarded(command) => drop(self.forwarded.insert(command, id)),
+            IndexedBy::Forwarded(unique) => {
+                self.await_leader.insert(id);
+                self.forwarded.extend(unique.map(|command| (command, id)));
+            }
             IndexedBy::Answerable => drop(self.answerable.insert(id)),
             IndexedBy::Changing => drop(self.changing.insert(id)),
             IndexedBy::Nothing => {}
@@ -248,7 +250,12 @@ impl Calls {
             IndexedBy::Appended(at) => drop(self.appended.remove(&(at.index, at.term))),
             IndexedBy::AwaitsApply(index) => drop(self.await_apply.remove(&(index, id))),
             IndexedBy::AwaitsLeader => drop(self.await_leader.remove(&id)),
-            IndexedBy::Forwarded(command) => drop(self.forwarded.remove(&command)),
+            IndexedBy::Forwarded(unique) => {
+                self.await_leader.remove(&id);
+                if let Some(command) = unique {
+                    self.forwarded.remove(&command);
+                }
+            }
             IndexedBy::Answerable => drop(self.answerable.remove(&id)),
             IndexedBy::Changing => drop(self.changing.remove(&id)),
             IndexedBy::Nothing => {}
@@ -384,16 +391,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 };
                 self.send(to, Message::ReadIndexReply { ticket, result }, SendLane::Urgent);
             }
-            (Origin::Peer(to, ticket), _) => {
-                let lane = match &outcome {
-                    // A large result must not delay heartbeats.
-                    Outcome::Committed { result, .. } if result.len() > LARGE_RESULT_BYTES => {
-                        SendLane::Bulk
-                    }
-                    _ => SendLane::Urgent,
-                };
-                self.send(to, Message::ForwardReply { ticket, outcome }, lane);
-            }
+            (Origin::Peer(to, ticket), _) => self.respond_to_forward(to, ticket, outcome),
         }
     }
 
@@ -559,8 +557,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     fn retry_waiting(&mut self, leader_changed: bool) {
         self.calls.retry_at = None;
         let waiting: Vec<u64> = self.calls.await_leader.iter().copied().collect();
+        self.inquire_about(&waiting);
         for id in waiting {
             let sent_recently = match self.calls.get(id).map(|w| &w.state) {
+                Some(CallState::Forwarded { .. }) => continue,
                 Some(CallState::ReadForwarded { sent, .. }) => {
                     !leader_changed && *sent + 4 * LEADER_RETRY > self.now
                 }

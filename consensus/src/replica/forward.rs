@@ -3,9 +3,11 @@
 //!
 //! Deduplication by ticket and the resending of unique commands are Holdfast extensions. They make
 //! a forwarded write take effect at most once without the client sessions of dissertation 6.3.
+//! `inquiry.rs` recovers from a lost request or response.
 
 use super::Replica;
 use super::calls::{CallState, Origin, ticket};
+use super::inquiry::Inquiries;
 use crate::event::RoleKind;
 use crate::fault::Refusal;
 use crate::marks::{Dropped, Mark};
@@ -13,55 +15,22 @@ use crate::message::{Message, Outcome, SendLane};
 use crate::traits::{LogStore, StateMachine};
 use crate::types::{Index, LogId, MemberId, Term, Ticket};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
 
-/// Tickets remembered for each peer.
-const TICKETS_PER_PEER: usize = 4096;
-
-/// The tickets of forwarded calls already received, so that a duplicated message is not proposed
-/// twice. A peer's tickets increase, even across restarts. The oldest are therefore replaced by a
-/// floor, and every ticket up to the floor counts as seen.
-#[derive(Debug, Default)]
-pub(super) struct SeenCalls {
-    peers: BTreeMap<MemberId, (Ticket, BTreeSet<Ticket>)>,
-}
-
-impl SeenCalls {
-    /// Records a ticket. Returns true if it is new.
-    fn insert(&mut self, peer: MemberId, ticket: Ticket) -> bool {
-        let (floor, seen) = self.peers.entry(peer).or_default();
-        if ticket <= *floor || !seen.insert(ticket) {
-            return false;
-        }
-        if seen.len() > TICKETS_PER_PEER
-            && let Some(lowest) = seen.pop_first()
-        {
-            *floor = lowest;
-        }
-        true
-    }
-
-    /// Keeps only the highest ticket of each removed member, as its floor. The network can still
-    /// deliver duplicates of that member's calls.
-    pub(super) fn prune_removed(&mut self, members: &[MemberId]) {
-        let removed = self.peers.iter_mut().filter(|(peer, _)| !members.contains(peer));
-        for (_, (floor, seen)) in removed {
-            *floor = seen.last().copied().unwrap_or_default().max(*floor);
-            seen.clear();
-        }
-    }
-}
+/// A forwarded call's result of more bytes than this is sent with bulk priority.
+const LARGE_RESULT_BYTES: usize = 16 << 10;
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Forwards a command to the leader.
     pub(super) fn forward(&mut self, id: u64, to: MemberId, command: Bytes) {
         let term = self.core.hard().term;
-        let state = CallState::Forwarded { to, term, command: command.clone() };
+        let inquiries = Inquiries::new(self.now);
+        let state = CallState::Forwarded { to, term, command: command.clone(), inquiries };
         let Some(id) = self.calls.set_state(id, state) else { return };
         let Some(waiter) = self.calls.get(id) else { return };
         let within = waiter.deadline.saturating_sub(self.now);
         let message = Message::Forward { ticket: ticket(id), term, command, within };
         self.send(to, message, SendLane::Bulk);
+        self.schedule_call_retry();
     }
 
     /// Asks the leader for a read index.
@@ -87,6 +56,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         within: u64,
     ) {
         if !self.seen.insert(from, ticket) {
+            self.repeat_response(from, ticket);
             return self.dropped(Dropped::RepeatedForward);
         }
         // Invariant: a command forwarded to the leader of a term enters the log in that term or
@@ -103,7 +73,30 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Refusal::NotLeader { hint: self.core.leader() }
         };
         let outcome = Outcome::NotCommitted(refusal);
-        self.send(from, Message::ForwardReply { ticket, outcome }, SendLane::Urgent);
+        if leads_term || within > 0 {
+            self.respond_to_forward(from, ticket, outcome);
+        } else {
+            // This is an inquiry, and an earlier process may have accepted the command. The
+            // rejection says nothing about the command, so it must not be kept as its outcome.
+            self.send_forward_reply(from, ticket, outcome);
+        }
+    }
+
+    /// Sends the outcome of a forwarded command, and keeps it in case the message is lost.
+    pub(super) fn respond_to_forward(&mut self, to: MemberId, ticket: Ticket, outcome: Outcome) {
+        self.seen.keep_outcome(to, ticket, outcome.clone());
+        self.send_forward_reply(to, ticket, outcome);
+    }
+
+    pub(super) fn send_forward_reply(&mut self, to: MemberId, ticket: Ticket, outcome: Outcome) {
+        let lane = match &outcome {
+            // A large result must not delay heartbeats.
+            Outcome::Committed { result, .. } if result.len() > LARGE_RESULT_BYTES => {
+                SendLane::Bulk
+            }
+            _ => SendLane::Urgent,
+        };
+        self.send(to, Message::ForwardReply { ticket, outcome }, lane);
     }
 
     /// Handles a peer's request for a read index.
@@ -125,12 +118,20 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// one leader, so the response cannot affect any other attempt.
     pub(super) fn on_forward_reply(&mut self, from: MemberId, ticket: Ticket, outcome: Outcome) {
         let id = ticket.0;
-        let command = match self.calls.get(id).map(|w| &w.state) {
-            Some(CallState::Forwarded { to, command, .. }) if *to == from => command.clone(),
+        let (command, has_inquired) = match self.calls.get(id).map(|w| &w.state) {
+            Some(CallState::Forwarded { to, command, inquiries, .. }) if *to == from => {
+                (command.clone(), inquiries.has_sent())
+            }
             _ => return self.dropped(Dropped::ForwardReply),
         };
         match outcome {
             Outcome::Committed { at, result } => self.complete_after_apply(id, at, result),
+            // Invariant (at most once): this may be the response to an inquiry, from a member that
+            // has appended the command and restarted. It does not allow a retry.
+            Outcome::NotCommitted(Refusal::NotLeader { .. }) if has_inquired => {
+                self.dropped(Dropped::ForwardReply);
+            }
+            Outcome::NotCommitted(Refusal::Deadline) if has_inquired => self.resend(id, command),
             Outcome::NotCommitted(Refusal::NotLeader { .. }) => {
                 // The command never entered that member's log, so a retry is safe. Retry
                 // immediately only if a different leader is known.
@@ -171,10 +172,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         let term = self.apply.applied.last.term;
         for (id, command) in self.calls.forwarded_before(term) {
-            if let Some(id) = self.calls.set_state(id, CallState::AwaitsLeader(command)) {
-                self.mark(Mark::ForwardedAgain);
-                self.route(id);
-            }
+            self.resend(id, command);
+        }
+    }
+
+    /// Routes a command again under a new ticket. Its earlier copy must be unable to commit.
+    fn resend(&mut self, id: u64, command: Bytes) {
+        if let Some(id) = self.calls.set_state(id, CallState::AwaitsLeader(command)) {
+            self.mark(Mark::ForwardedAgain);
+            self.route(id);
         }
         self.schedule_call_retry();
     }
@@ -202,24 +208,5 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             }
             Err(why) => self.complete(id, Outcome::NotCommitted(why)),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn duplicates_from_removed_member_are_detected() {
-        let (removed, member) = (MemberId(1), MemberId(2));
-        let mut seen = SeenCalls::default();
-        for ticket in [3, 5] {
-            assert!(seen.insert(removed, Ticket(ticket)) && seen.insert(member, Ticket(ticket)));
-        }
-        seen.prune_removed(&[member]);
-        assert!(seen.peers[&removed].1.is_empty(), "the removed member's tickets are freed");
-        assert!(!seen.insert(removed, Ticket(5)));
-        assert!(!seen.insert(member, Ticket(5)) && seen.insert(member, Ticket(4)));
-        assert!(seen.insert(removed, Ticket(6)), "a higher ticket is still accepted");
     }
 }

@@ -14,6 +14,7 @@
 //! | `start`, `log_lane` | recover and persist the Raft state | paper, Figure 2; dissertation 3.8 |
 //! | `apply_lane` | apply committed entries | paper 5.3 |
 //! | `calls`, `forward`, `lease` | client writes and reads | paper 8; dissertation 6.2, 6.4 |
+//! | `inquiry`, `seen` | forwarded writes that are lost or repeated | Holdfast |
 //! | `change` | membership changes | paper 6 |
 //! | `snapshot`, `retention` | take snapshots and compact the log | paper 7; dissertation 5.1 |
 //! | `ship`, `receive` | send and install snapshots | paper, Figure 13 |
@@ -31,6 +32,7 @@ mod change;
 mod compare;
 mod confirm;
 mod forward;
+mod inquiry;
 mod io;
 mod lease;
 mod log_lane;
@@ -39,6 +41,7 @@ mod ready;
 mod receive;
 mod repair;
 mod retention;
+mod seen;
 mod ship;
 mod snapshot;
 mod start;
@@ -63,7 +66,6 @@ use apply_stall::Unapplied;
 use calls::Calls;
 use compare::DigestComparison;
 use confirm::AnswerLane;
-use forward::SeenCalls;
 pub use io::{Call, ReplicaEffect, ReplicaInput};
 pub use lease::PROMISE_MAX;
 use log_lane::LogLane;
@@ -75,6 +77,7 @@ use repair::RepairRequests;
 pub use repair::{DamageStatus, refuse_alone};
 use retention::Retention;
 pub use retention::SnapshotPolicy;
+use seen::SeenCalls;
 use ship::{Shipping, TransferBackoff};
 use snapshot::Build;
 use std::collections::{BTreeMap, VecDeque};

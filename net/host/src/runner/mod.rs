@@ -340,7 +340,8 @@ impl<M: StateMachine> Runner<M> {
                     ..
                 } if to == self.replica.core().member() => self.complete(ticket, outcome),
                 ReplicaEffect::Send { to, message, lane } => {
-                    if matches!(message, Message::Forward { .. }) {
+                    // An inquiry about a forwarded write has no time left.
+                    if matches!(message, Message::Forward { within: 1.., .. }) {
                         self.handle.metrics.forwarded.fetch_add(1, Ordering::Relaxed);
                     }
                     self.burst.extend(self.link.send(to, message, lane));
