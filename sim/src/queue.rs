@@ -70,6 +70,15 @@ impl<E> Queue<E> {
         found.map(|slot| (slot.at, slot.event))
     }
 
+    /// Takes all events that match, in the order of their times.
+    pub(crate) fn remove_all(&mut self, matches: impl Fn(&E) -> bool) -> Vec<E> {
+        let mut slots = std::mem::take(&mut self.heap).into_vec();
+        let mut found: Vec<_> = slots.extract_if(.., |slot| matches(&slot.event)).collect();
+        self.heap = slots.into();
+        found.sort_by_key(|slot| (slot.at, slot.order));
+        found.into_iter().map(|slot| slot.event).collect()
+    }
+
     /// The time of the next event.
     #[must_use]
     pub fn next_at(&self) -> Option<Micros> {

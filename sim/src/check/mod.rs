@@ -3,6 +3,7 @@
 //! Checkers observe effects, jobs, responses and states. They never influence the run, and each
 //! maintains its own model of the expected behaviour.
 
+pub(crate) mod at_most_once;
 pub(crate) mod budget;
 pub mod calls;
 pub mod commit_rule;
@@ -16,6 +17,7 @@ pub mod durability;
 pub mod durable_promises;
 pub(crate) mod efficiency;
 pub mod election_safety;
+mod election_timer;
 pub mod ground_truth;
 pub mod leader_completeness;
 mod leadership;
@@ -39,6 +41,7 @@ pub mod reference;
 mod responses;
 #[cfg(feature = "metastore")]
 pub mod results;
+pub(crate) mod slow_progress;
 pub mod state_machine;
 pub(crate) mod step;
 pub(crate) mod storage;

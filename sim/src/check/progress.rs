@@ -22,7 +22,7 @@ pub struct Progress {
 impl Progress {
     /// Records progress, or the end of all faults.
     pub fn moved(&mut self, now: Micros) {
-        self.longest = self.longest.max(self.since.map_or(0, |since| now.saturating_sub(since)));
+        self.longest = self.longest.max(self.waited(now));
         self.since = Some(now);
     }
 
@@ -30,6 +30,11 @@ impl Progress {
     #[must_use]
     pub const fn longest(&self) -> Micros {
         self.longest
+    }
+
+    /// Returns the time since the last progress.
+    pub(crate) fn waited(&self, now: Micros) -> Micros {
+        self.since.map_or(0, |since| now.saturating_sub(since))
     }
 
     /// Resets the longest time.

@@ -39,11 +39,32 @@ pub(super) struct Responses {
     peers: BTreeMap<MemberId, Peer>,
     /// When the leader first asked another member to campaign.
     transferred: Option<Micros>,
+    /// The last index after each step that appended entries, and its time, in ascending order.
+    appends: Vec<(Index, Micros)>,
+    /// The commit index after each step that raised it, and its time.
+    commits: Vec<(Index, Micros)>,
+    /// The longest time that an entry has waited for its commit.
+    pub(super) slowest_commit: Micros,
+}
+
+/// When a list of rising indexes first reached this one.
+fn reached_at(list: &[(Index, Micros)], index: Index) -> Option<Micros> {
+    list.get(list.partition_point(|(reached, _)| *reached < index)).map(|(_, at)| *at)
 }
 
 impl Responses {
     pub(super) fn peer(&self, member: MemberId) -> Peer {
         self.peers.get(&member).copied().unwrap_or_default()
+    }
+
+    pub(super) fn committed_at(&self, index: Index) -> Option<Micros> {
+        reached_at(&self.commits, index)
+    }
+
+    /// For how long the leader has had an entry that the peer has not acknowledged.
+    pub(super) fn lag(&self, member: MemberId, now: Micros) -> Micros {
+        let appended = reached_at(&self.appends, self.peer(member).matched.next());
+        appended.map_or(0, |at| now.saturating_sub(at))
     }
 
     /// The term and the highest round sent so far.
@@ -93,6 +114,14 @@ impl Responses {
         let elected = step.after.term != self.term;
         if elected {
             *self = Self { term: step.after.term, ..Self::default() };
+        }
+        if step.after.last != step.before.last {
+            self.appends.push((step.after.last.index, step.now));
+        }
+        if step.after.commit > step.before.commit {
+            let appended = reached_at(&self.appends, step.before.commit.next());
+            self.slowest_commit = self.slowest_commit.max(appended.map_or(0, |at| step.now - at));
+            self.commits.push((step.after.commit, step.now));
         }
         if elected || step.before.configured != step.after.configured {
             let [old, new] = step.memberships.map(|membership| membership.members());

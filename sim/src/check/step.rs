@@ -3,6 +3,7 @@
 //! The step checkers compare each decision of a replica with the inputs that it has received. They
 //! report a broken rule in the step that breaks it, even if no data is lost in that run.
 
+use super::election_timer::ElectionTimer;
 use super::leadership::Leadership;
 use super::leases::{self, Grants};
 use super::quorum::Quorum;
@@ -34,6 +35,8 @@ pub(crate) struct RaftState {
     pub(crate) commit: Index,
     /// The index of its latest configuration.
     pub(crate) configured: Index,
+    /// When its election timer expires.
+    pub(crate) timer: Option<Micros>,
 }
 
 impl RaftState {
@@ -46,6 +49,7 @@ impl RaftState {
             last: core.last(),
             commit: core.commit(),
             configured: core.membership().0,
+            timer: core.election_timer(),
         }
     }
 
@@ -99,6 +103,7 @@ pub(crate) struct StepCheckers {
     responses: Responses,
     reads: Reads,
     voting: Voting,
+    election_timer: ElectionTimer,
     leadership: Leadership,
     pub(crate) grants: Grants,
     pub(crate) storage: Storage,
@@ -109,7 +114,8 @@ impl StepCheckers {
     pub(crate) fn on_input(&mut self, input: &Input<impl StateMachine>, now: Micros, floor: Index) {
         self.reads.on_input(input, &self.responses, floor);
         self.voting.on_input(input, now);
-        self.leadership.on_input(input);
+        self.election_timer.on_input(input);
+        self.leadership.on_input(input, now);
         if let Input::Message { from, message } = input {
             self.responses.on_message(*from, message, now);
             self.grants.on_message(message);
@@ -128,6 +134,7 @@ impl StepCheckers {
     ) -> Verdict {
         self.responses.on_step(step);
         self.voting.check(step)?;
+        self.election_timer.check(step)?;
         self.leadership.check(step, &self.responses)?;
         self.reads.check(step, &self.responses)?;
         leases::check_holder(step, &self.responses, leased)?;

@@ -116,6 +116,9 @@ fn describe_other(
             Some(*state != TransferState::Failed),
             fields!("bytes received": next),
         ),
+        Message::Forward { within: 0, .. } => {
+            ("Inquiry about a forwarded request", None, Vec::new())
+        }
         Message::Forward { command, .. } => {
             ("Forwarded request", None, fields!("command": recording.command(command)))
         }

@@ -94,6 +94,7 @@ fn message(message: &Message, labels: &Labels) -> (&'static str, String) {
         Message::SnapshotAck { transfer, next, state, .. } => {
             ("SnapshotAck", format!("{transfer} {state:?}, next {next}"))
         }
+        Message::Forward { ticket, within: 0, .. } => ("Forward", format!("{ticket} inquiry")),
         Message::Forward { ticket, command: bytes, .. } => {
             ("Forward", format!("{ticket} {}", labels.command(bytes)))
         }

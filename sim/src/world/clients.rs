@@ -1,7 +1,7 @@
 //! The life cycle of clients: they draw an operation, call a node, and retry until it has an outcome.
 //! The [`Subject`] supplies the operations and checks their results.
 
-use super::{Event, Subject, WorldOf};
+use super::{Event, Phase, Subject, WorldOf};
 use crate::check::{READS, Verdict, Violation};
 use crate::choices::{Actor, Stream};
 use crate::profile::Setup;
@@ -12,12 +12,17 @@ use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, LogId, Micros, Ticket};
 use std::fmt::Debug;
 
+/// The timeout of a call during lasting faults. The checker's bound ends the wait much sooner.
+const UNLIMITED: Micros = 3_600_000_000;
+
 /// The operation that a client is working on.
 #[derive(Debug)]
 struct Work<O> {
     operation: O,
-    /// The deadline for the response, on the replica's clock.
+    /// From this time on its clock, the replica may respond to a write that it has not applied.
     deadline: Micros,
+    /// When the last attempt began.
+    called_at: Micros,
     /// True while every attempt so far was definitely rejected.
     refused: bool,
     /// The lowest applied index at which a read barrier may complete.
@@ -77,6 +82,17 @@ impl<O: Debug> Clients<O> {
         self.all[client].work.as_mut().map(|work| &mut work.operation)
     }
 
+    /// Sets the number of operations after which a client is done, and returns the old one.
+    pub(super) const fn set_quota(&mut self, quota: u64) -> u64 {
+        std::mem::replace(&mut self.quota, quota)
+    }
+
+    /// Returns the call that a client waits for: its ticket, its node and when it began.
+    pub(super) fn pending_call(&self, client: usize) -> Option<(Ticket, usize, Micros)> {
+        let (ticket, node) = self.all[client].ticket?;
+        Some((ticket, node, self.all[client].work.as_ref()?.called_at))
+    }
+
     pub(super) fn acked(&self) -> u64 {
         self.all.iter().map(|c| c.acked).sum()
     }
@@ -131,7 +147,13 @@ impl<S: Subject> WorldOf<S> {
                 return Ok(());
             }
             self.choices.enter_at(Stream::Op, Actor::Client(client), c.operation);
-            let work = |operation| Work { operation, deadline: 0, refused: true, floor: Index(0) };
+            let work = |operation| Work {
+                operation,
+                deadline: 0,
+                called_at: 0,
+                refused: true,
+                floor: Index(0),
+            };
             self.clients.all[client].work = S::new_operation(self, client).map(work);
         }
         let verdict = match self.clients.all[client].work {
@@ -177,7 +199,8 @@ impl<S: Subject> WorldOf<S> {
             return;
         }
         self.choices.enter_at(Stream::Op, actor, next);
-        let at = self.choices.when("time", self.now, self.setup.pause_before(next));
+        let pause = self.lasting.pause().unwrap_or(self.setup.pause_before(next));
+        let at = self.choices.when("time", self.now, pause);
         self.choices.leave();
         self.queue.push(at, Event::RunClient { client, turn });
     }
@@ -193,7 +216,10 @@ impl<S: Subject> WorldOf<S> {
     fn call(&mut self, client: usize, node: usize) -> Verdict {
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
-        let timeout = self.choices.between("patience", 300_000, 2_500_000);
+        let timeout = match self.phase {
+            Phase::Slowed => UNLIMITED,
+            _ => self.choices.between("patience", 300_000, 2_500_000),
+        };
         let Some(call) = self.new_call(client, node)? else {
             self.clients.all[client].work = None;
             self.finish_operation(client);
@@ -208,9 +234,13 @@ impl<S: Subject> WorldOf<S> {
             self.deferred[node].push(Event::Call { node, life, ticket, call, timeout });
             return Ok(());
         }
-        let deadline = self.nodes[node].clock.show(self.now) + timeout;
+        let local_now = self.nodes[node].clock.show(self.now);
+        let deadline = local_now + timeout;
+        let process = self.nodes[node].process();
+        let apply_wait = process.map_or(timeout, |it| it.replica.config().read_your_writes);
         if let Some(work) = &mut self.clients.all[client].work {
-            work.deadline = deadline;
+            work.deadline = deadline.min(local_now + apply_wait);
+            work.called_at = self.now;
         }
         self.note_call(node, Some(client), ticket, &call);
         self.step(node, ReplicaInput::Call { ticket, call, deadline })
@@ -245,7 +275,7 @@ impl<S: Subject> WorldOf<S> {
 
     /// Builds the call for one attempt. Half of the writes carry a unique request id.
     fn new_call(&mut self, client: usize, node: usize) -> Result<Option<Call>, Violation> {
-        let unique = self.choices.chance("unique", 500);
+        let unique = self.choices.chance("unique", 500) || self.lasting.needs_unique_writes();
         let request = u128::from(self.choices.bits("request")) << 64 | u128::from(self.next_ticket);
         let call = S::new_call(self, client, node, request, unique)?;
         if let (Some(Call::Barrier), Some(work)) = (&call, &mut self.clients.all[client].work) {
@@ -348,7 +378,7 @@ impl<S: Subject> WorldOf<S> {
     }
 
     fn progress_moved(&mut self) {
-        if self.phase != super::Phase::Active {
+        if self.phase != Phase::Active {
             self.progress.moved(self.now);
         }
     }

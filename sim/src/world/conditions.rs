@@ -1,5 +1,6 @@
 //! Stated latencies of disks and connections, which replace the random ones while an experiment measures.
 
+use super::slowness::syncs;
 use crate::node::TheLog;
 use holdfast_consensus::job::{ApplyJob, Job};
 use holdfast_consensus::traits::StateMachine;
@@ -36,8 +37,8 @@ impl Conditions {
                 *charged = (*to).max(*charged);
                 entries * self.apply
             }
-            _ if matches!(job.kind(), "fetch" | "ship" | "pin" | "answer") => 0,
-            _ => self.sync,
+            _ if syncs(job.kind()) => self.sync,
+            _ => 0,
         };
         latency.max(1)
     }

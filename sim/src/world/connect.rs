@@ -26,6 +26,8 @@ impl<S: Subject> WorldOf<S> {
         self.choices.enter(Stream::Dial, Actor::Link(a, b), "");
         let at = self.now + self.choices.between("after", within / 4, within);
         let at = at + self.conditions.as_ref().map_or(0, |it| it.connect(a, b));
+        // TCP and the handshake each take a round trip.
+        let at = at + 4 * self.added_latency(a, b);
         self.choices.leave();
         self.queue.push(at, Event::Connect { nodes: [a, b], lives });
     }

@@ -25,6 +25,7 @@ impl<S: Subject> WorldOf<S> {
     pub(super) fn step(&mut self, node: usize, input: ReplicaInput<TheLog, S::Machine>) -> Verdict {
         if let ReplicaInput::Call { ticket, call, .. } = &input {
             self.begin_call(*ticket, call);
+            self.at_most_once.on_call(call);
         }
         if self.is_busy(node)
             && let Some(process) = self.nodes[node].process_mut()
@@ -219,6 +220,7 @@ impl<S: Subject> WorldOf<S> {
         let stated =
             self.conditions.as_mut().map(|it| it.latency((node, self.nodes[node].life), &job));
         let at = self.now + stated.unwrap_or_else(|| self.latency(node, lane, kind));
+        let at = at + self.slowness[node].of_job(kind);
         let n = &mut self.nodes[node];
         let (life, name) = (n.life, n.name.clone());
         let Some(process) = n.process_mut() else { return Ok(()) };
@@ -315,6 +317,7 @@ impl<S: Subject> WorldOf<S> {
             ReplicaEvent::Committed { through } => {
                 self.check_commit(node, *through)?;
                 let entries = self.suite.on_commit(&self.nodes[node].name, *through)?;
+                entries.iter().try_for_each(|entry| self.at_most_once.on_commit(entry))?;
                 S::on_commit(self, node, &entries)?;
                 self.check_leases(*through)
             }

@@ -19,12 +19,15 @@ impl<S: Subject> WorldOf<S> {
                 Ok(())
             }
             Phase::MajorityHealed => self.poll_majority(),
+            Phase::Slowed => self.poll_lasting_faults(),
             Phase::Healed => {
                 self.excuse_idle_time();
                 if self.require_progress(SILENT_TIMEOUTS)? && self.clients.done() {
                     self.phase = Phase::Converging;
                     self.progress.moved(self.now);
-                    self.summary.slowest[0] = self.in_timeouts(self.progress.longest());
+                    if !self.lasting.has_been_drawn() {
+                        self.summary.slowest[0] = self.in_timeouts(self.progress.longest());
+                    }
                     self.progress.forget();
                 }
                 Ok(())
@@ -35,6 +38,9 @@ impl<S: Subject> WorldOf<S> {
                 }
                 if self.waits_for_others() {
                     self.progress.moved(self.now);
+                    return Ok(());
+                }
+                if self.begin_lasting_faults() {
                     return Ok(());
                 }
                 self.phase = Phase::Restarted;

@@ -89,7 +89,6 @@ impl Link {
     }
 
     /// Makes each kilobyte take `pace` from now on, with a separate connection for urgent messages.
-    #[cfg(feature = "metastore")]
     pub(super) const fn throttle(&mut self, pace: Micros, latency: Micros) {
         (self.slow, self.latency, self.has_lanes) = ((pace, Micros::MAX), latency, true);
     }
@@ -122,6 +121,11 @@ impl Link {
             self.old.pop_front();
         }
         self.old.push_back(KeptMessage { lives, message: message.clone() });
+    }
+
+    /// Frees the link from the messages that it is transmitting.
+    pub(super) const fn forget_queued(&mut self) {
+        self.busy = 0;
     }
 
     /// Ends all faults.

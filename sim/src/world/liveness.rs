@@ -214,7 +214,9 @@ impl<S: Subject> WorldOf<S> {
         let healthy = (0..all).map(|n| (picked + n) % all);
         let serves = |n: &usize| {
             let broken = self.liveness.broken(*n).is_some() || self.nodes[*n].is_out_of_service();
-            !broken && (self.phase == Phase::Active || self.is_member(*n))
+            !broken
+                && self.lasting.may_call(*n)
+                && (self.phase == Phase::Active || self.is_member(*n))
         };
         healthy.into_iter().find(serves).unwrap_or(picked)
     }

@@ -72,6 +72,24 @@ impl<S: Subject> WorldOf<S> {
         verdict
     }
 
+    /// Gives one command that breaks no machine: a transfer, or a change in a run that has changes.
+    pub(super) fn request_one_command(&mut self, leader: usize) -> Verdict {
+        let changes = u64::from(self.setup.wishes > 0);
+        let kinds = [
+            ("hand-over", 1),
+            ("remove", changes),
+            ("remove-leader", changes),
+            ("promote", changes),
+        ];
+        let kind = kinds[self.choices.among("command", &kinds)].0;
+        if kind == "hand-over" {
+            return self.request_transfer(leader);
+        }
+        self.membership_goal = None;
+        self.set_goal(kind, leader);
+        self.request_next_step(leader)
+    }
+
     /// Possibly draws a new goal, then requests the next step. If this is called in every slot,
     /// `mean` is the mean time between goals.
     fn draw_request(&mut self, mean: Micros) -> Verdict {

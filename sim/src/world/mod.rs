@@ -17,6 +17,7 @@ mod finish;
 #[cfg(feature = "metastore")]
 mod groups;
 mod inspect;
+mod lasting_faults;
 mod leases;
 mod links;
 mod liveness;
@@ -37,6 +38,7 @@ pub mod restored_cluster;
 #[cfg(feature = "metastore")]
 pub mod script;
 mod scrub;
+pub(crate) mod slowness;
 mod step_checks;
 mod stress_faults;
 mod subject;
@@ -45,6 +47,7 @@ mod targeted_faults;
 mod trace_events;
 mod triggers;
 
+use crate::check::at_most_once::AtMostOnce;
 use crate::check::budget::Budget;
 use crate::check::ground_truth::GroundTruth;
 use crate::check::progress::Progress;
@@ -126,6 +129,8 @@ enum Phase {
     MajorityHealed,
     /// All faults have ended, and the clients finish their operations.
     Healed,
+    /// Some members are slow, and the fastest majority must serve clients meanwhile.
+    Slowed,
     /// The clients are done; replicas converge.
     Converging,
     /// Every node has crashed once more and recovers from its disk.
@@ -216,6 +221,7 @@ pub struct WorldOf<S: Subject> {
     /// By node.
     audits: Vec<step_checks::Audit>,
     budget: Budget,
+    at_most_once: AtMostOnce,
     /// The node and process generation of each targeted disk error.
     disk_errors: Vec<(usize, u64)>,
     /// The same for the nemesis, which fails syncs of the log.
@@ -236,6 +242,9 @@ pub struct WorldOf<S: Subject> {
     /// A script has modified a store, so replicas may differ.
     is_altered: bool,
     liveness: liveness::Liveness,
+    lasting: lasting_faults::LastingFaults,
+    /// By node.
+    slowness: Vec<slowness::Slowness>,
     /// A violation found by code that cannot return it. It is reported after the current event.
     failed: Option<Violation>,
     /// `Some` while a tour of the playground breaks a rule on purpose: the violations so far.
@@ -309,6 +318,7 @@ impl<S: Subject> WorldOf<S> {
             suite: Suite::default(),
             audits: std::iter::repeat_with(Default::default).take(setup.nodes).collect(),
             budget: Budget::default(),
+            at_most_once: AtMostOnce::default(),
             disk_errors: Vec::new(),
             sync_failures: Vec::new(),
             progress: Progress::default(),
@@ -325,6 +335,8 @@ impl<S: Subject> WorldOf<S> {
             subject,
             jumped: 0,
             liveness: liveness::Liveness::default(),
+            lasting: lasting_faults::LastingFaults::default(),
+            slowness: vec![slowness::Slowness::default(); setup.nodes],
             failed: None,
             excused: None,
             colocation: colocation::Colocation::default(),

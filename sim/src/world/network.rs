@@ -70,6 +70,13 @@ impl Network {
         self.links.iter_mut().flatten().for_each(Link::clear_faults);
     }
 
+    /// Lets new messages between two nodes ignore the queue of a connection that has ended.
+    pub(super) fn forget_queued(&mut self, a: usize, b: usize) {
+        self.last.retain(|(from, to, _), _| ![(a, b), (b, a)].contains(&(*from, *to)));
+        self.links[a][b].forget_queued();
+        self.links[b][a].forget_queued();
+    }
+
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cuts[from][to] > 0
     }
@@ -204,6 +211,7 @@ impl<S: Subject> WorldOf<S> {
             fate = Fate::Held;
         } else {
             at = self.network.link(from, target).arrival_time(self.now, at, bytes.len(), lane);
+            at += self.added_latency(from, target);
             let last = self.network.last.entry((from, target, lane)).or_default();
             at = at.max(*last);
             *last = at;

@@ -30,6 +30,7 @@ impl Fixture {
             last: LogId::new(2, 9),
             commit: Index(5),
             configured: Index(1),
+            timer: None,
         };
         Self { checkers: StepCheckers::default(), state, now: 0, lease: 0 }
     }
@@ -160,6 +161,21 @@ fn learners_count_for_neither_commit_nor_check_quorum() {
         fixture.step(&Input::Wake, &[])
     };
     assert_eq!((stays(2), stays(4)), (None, Some("leadership")));
+}
+
+#[test]
+fn resignation_needs_a_commit_of_the_stalled_entry() {
+    let resigns = |commit| {
+        let mut fixture = Fixture::leader();
+        let why = holdfast_consensus::event::StepDown::WriteStalled;
+        let after = RaftState { role: RoleKind::Follower, commit: Index(commit), ..fixture.state };
+        fixture.step_to(
+            after,
+            &Input::Wake,
+            &[Effect::Observe(Event::SteppedDown { term: TERM, why })],
+        )
+    };
+    assert_eq!([resigns(5), resigns(0)], [None, Some("leadership")]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::trace::Trace;
 use crate::world::World;
 use crate::world::conditions::Conditions;
 use crate::world::script::Script;
+use crate::world::slowness::Slowness;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::{ReplicaConfig, SnapshotPolicy};
 use holdfast_consensus::{Index, MemberId, Term, Ticket};
@@ -76,6 +77,14 @@ impl Script {
 
     pub(crate) fn drop_entries(&mut self, to: usize, drops: bool) {
         self.world.conditions.as_mut().expect("they are imposed").drops_entries.insert(to, drops);
+    }
+
+    pub(crate) fn slow_down(&mut self, node: usize, slowness: Slowness) {
+        self.world.set_slowness(node, slowness);
+    }
+
+    pub(crate) fn reset_links(&mut self, node: usize) {
+        self.world.reset_connections(node);
     }
 
     pub(crate) fn take_outcome(&mut self) -> Option<(Ticket, Outcome)> {

@@ -1,0 +1,294 @@
+//! A phase of lasting faults, during which the cluster must keep serving (`check::slow_progress`).
+//!
+//! It starts from a converged cluster. Any subset of the members then gets slow syncs, slow applying,
+//! slow or thin links, or repeated resets. Later the leader dies and an operator gives a command, in
+//! either order. Clients call only the members of the fastest majority.
+
+use super::slowness::Slowness;
+use super::{Phase, Subject, WorldOf};
+use crate::check::Verdict;
+use crate::check::slow_progress::Bound;
+use crate::choices::{Actor, Stream};
+use crate::faults::Fault;
+use crate::trace::What;
+use holdfast_consensus::Micros;
+
+/// The share of the runs with faults that have this phase, in thousandths.
+const SHARE: u64 = 300;
+/// The longest delay, in election timeouts. Each halving of it is equally likely.
+const TIMEOUTS_MAX: u64 = 20;
+const HALVINGS: u64 = 7;
+/// A thin link is charged for this many kilobytes, which is the size of an append.
+const KILOBYTES: u64 = 16;
+/// The time for a kilobyte on the thinnest link, which still has room for more than its heartbeats.
+const PACE_MAX: Micros = 100_000;
+/// The range of times between two resets on fast links.
+const RESET_INTERVAL: (Micros, Micros) = (300_000, 2_000_000);
+/// A connection also lasts for this many round trips, or its members could exchange nothing.
+const TRIPS_PER_CONNECTION: u64 = 16;
+/// The shortest stage, and the operations that each client starts in a stage without waiting.
+const STAGE_MIN: Micros = 1_500_000;
+const OPERATIONS_PER_STAGE: u64 = 5;
+
+/// The kinds of fault, as named on a tape.
+const KINDS: [&str; 5] = ["slow-sync", "slow-apply", "slow-links", "thin-links", "resets"];
+
+/// What happens at the start of a stage after the first.
+#[derive(Copy, Clone, Debug)]
+enum Stage {
+    LeaderDies,
+    Command,
+}
+
+/// The lasting faults of one member.
+#[derive(Copy, Clone, Debug, Default)]
+struct MemberFaults {
+    slowness: Slowness,
+    /// The time that its links take for a kilobyte.
+    pace: Micros,
+    /// The time between two resets of its connections, and the next one.
+    resets: Option<(Micros, Micros)>,
+}
+
+impl MemberFaults {
+    const fn link_delay(&self) -> Micros {
+        self.slowness.round_trip + KILOBYTES * self.pace
+    }
+
+    const fn delay(&self) -> Micros {
+        self.slowness.sync + self.slowness.apply + self.link_delay()
+    }
+}
+
+/// The state of the phase.
+#[derive(Debug, Default)]
+pub(super) struct LastingFaults {
+    is_drawn: bool,
+    /// By node. Empty outside the phase.
+    members: Vec<MemberFaults>,
+    stages_left: Vec<Stage>,
+    /// When the current stage began, and how many operations had finished by then.
+    stage_began: (Micros, u64),
+    /// Whether clients may call each node.
+    is_served_by: Vec<bool>,
+    /// Its delay never falls, because a call may have started under a slower leader.
+    bound: Bound,
+    /// The clients' quota before the phase.
+    quota: u64,
+}
+
+impl LastingFaults {
+    pub(super) const fn has_been_drawn(&self) -> bool {
+        self.is_drawn
+    }
+
+    fn stage_length(&self) -> Micros {
+        STAGE_MIN.max(2 * self.members.iter().map(MemberFaults::delay).max().unwrap_or(0))
+    }
+
+    /// The mean pause of a client during the phase.
+    pub(super) fn pause(&self) -> Option<Micros> {
+        (!self.members.is_empty()).then(|| self.stage_length() / OPERATIONS_PER_STAGE)
+    }
+
+    pub(super) fn may_call(&self, node: usize) -> bool {
+        self.is_served_by.get(node).is_none_or(|serves| *serves)
+    }
+
+    /// True if a leader may be slow to apply. Only a unique write completes without its response.
+    pub(super) fn needs_unique_writes(&self) -> bool {
+        self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
+    }
+}
+
+impl<S: Subject> WorldOf<S> {
+    /// Starts the phase in some runs, once. Returns true if it has started.
+    pub(super) fn begin_lasting_faults(&mut self) -> bool {
+        if std::mem::replace(&mut self.lasting.is_drawn, true) {
+            return false;
+        }
+        let is_suitable =
+            !self.setup.faults.is_empty() && self.setup.quota > 0 && !self.shares_machines();
+        self.choices.enter_at(Stream::Majority, Actor::World, 1);
+        let begins = self.choices.chance("lasting-faults", if is_suitable { SHARE } else { 0 });
+        if begins {
+            self.draw_lasting_faults();
+        }
+        self.choices.leave();
+        if !begins {
+            return false;
+        }
+        self.phase = Phase::Slowed;
+        self.lasting.bound =
+            Bound { election: self.setup.election_max(), lease: self.setup.lease, delay: 0 };
+        self.lasting.stage_began = (self.now, self.clients.finished());
+        self.impose_lasting_faults();
+        self.find_fastest_majority();
+        self.lasting.quota = self.clients.set_quota(u64::MAX);
+        (0..self.setup.clients).for_each(|client| self.next_operation(client));
+        self.progress.moved(self.now);
+        true
+    }
+
+    /// Each kind of fault has its own delay and its own subset of the members.
+    fn draw_lasting_faults(&mut self) {
+        let mut members = vec![MemberFaults::default(); self.nodes.len()];
+        for kind in KINDS {
+            if !self.choices.chance(kind, 400) {
+                continue;
+            }
+            let longest = TIMEOUTS_MAX * self.setup.election_max();
+            let longest = longest >> self.choices.between("halvings", 0, HALVINGS);
+            let delay = self.choices.between("delay", longest / 2, longest);
+            let share = self.choices.choose("share", (0, 1000), &[1000, 300, 600]);
+            for member in &mut members {
+                if !self.choices.chance("affected", share) {
+                    continue;
+                }
+                match kind {
+                    "slow-sync" => member.slowness.sync = delay,
+                    "slow-apply" => member.slowness.apply = delay,
+                    "slow-links" => member.slowness.round_trip = delay,
+                    "thin-links" => member.pace = (delay / KILOBYTES).min(PACE_MAX),
+                    _ => member.resets = Some((0, 0)),
+                }
+            }
+        }
+        let slowest_link = members.iter().map(MemberFaults::link_delay).max().unwrap_or(0);
+        for resets in members.iter_mut().filter_map(|member| member.resets.as_mut()) {
+            let interval = self.choices.between("reset-every", RESET_INTERVAL.0, RESET_INTERVAL.1)
+                + TRIPS_PER_CONNECTION * slowest_link;
+            *resets = (interval, self.now + self.choices.between("first-reset", 0, interval));
+        }
+        self.lasting.members = members;
+        self.lasting.stages_left = vec![Stage::LeaderDies, Stage::Command];
+        if self.choices.chance("death-first", 500) {
+            self.lasting.stages_left.reverse();
+        }
+    }
+
+    fn impose_lasting_faults(&mut self) {
+        let members = self.lasting.members.clone();
+        for (node, faults) in members.iter().enumerate() {
+            self.set_slowness(node, faults.slowness);
+            for (peer, theirs) in members.iter().enumerate() {
+                self.network.link(node, peer).throttle(faults.pace.max(theirs.pace), 0);
+            }
+            self.faults.count_if(faults.slowness.sync > 0, Fault::Stalled);
+            self.faults.count_if(faults.slowness.apply > 0, Fault::LaneStalled);
+            self.faults.count_if(faults.link_delay() > 0, Fault::SlowLink);
+            self.note(Some(node), || What::fault("lasting", format!("{faults:?}")));
+        }
+    }
+
+    fn is_down(&self, node: usize) -> bool {
+        !self.nodes[node].is_running() || self.nodes[node].is_out_of_service()
+    }
+
+    /// Updates the bound, and the nodes that clients may call. Returns false if no majority runs.
+    ///
+    /// Every write passes the leader's links, so they count even if the leader is in a slow minority.
+    /// It cannot know whether the others have better links to each other.
+    fn find_fastest_majority(&mut self) -> bool {
+        let members = &self.lasting.members;
+        let is_excluded = |node: usize, delay| self.is_down(node) || members[node].delay() > delay;
+        let delays = members.iter().map(MemberFaults::delay);
+        let suffices = |delay: &Micros| self.has_quorum_without(|node| is_excluded(node, *delay));
+        let Some(delay) = delays.filter(suffices).min() else { return false };
+        let serves = |node| !is_excluded(node, delay) && self.is_member(node);
+        let leader_links = self.leader().map_or(0, |leader| members[leader].link_delay());
+        self.lasting.is_served_by = (0..members.len()).map(serves).collect();
+        self.lasting.bound.delay = self.lasting.bound.delay.max(delay).max(leader_links);
+        true
+    }
+
+    /// Checks progress, resets connections, and moves on to the next stage.
+    pub(super) fn poll_lasting_faults(&mut self) -> Verdict {
+        if !self.find_fastest_majority() {
+            self.end_lasting_faults();
+            return Ok(());
+        }
+        self.check_slow_progress()?;
+        for node in 0..self.nodes.len() {
+            if let Some((interval, at)) = &mut self.lasting.members[node].resets
+                && *at <= self.now
+            {
+                *at += *interval;
+                self.note(Some(node), || What::fault("reset", "its connections are reset"));
+                self.reset_connections(node);
+            }
+        }
+        let (began, finished) = self.lasting.stage_began;
+        // Operations that were nearly done at the start of the stage prove nothing.
+        let has_served = self.clients.finished() > finished + self.setup.clients as u64;
+        if self.now < began + self.lasting.stage_length() || !has_served && !self.clients.all_idle()
+        {
+            return Ok(());
+        }
+        self.lasting.stage_began = (self.now, self.clients.finished());
+        self.choices.enter_at(Stream::Majority, Actor::World, 2);
+        let verdict = self.begin_next_stage();
+        self.choices.leave();
+        verdict
+    }
+
+    /// Some operation must succeed within the bound, and every call must get its response.
+    fn check_slow_progress(&mut self) -> Verdict {
+        self.excuse_idle_time();
+        let bound = self.lasting.bound;
+        bound.check(self.progress.waited(self.now), || {
+            format!("no operation has succeeded; {}", self.describe_lasting_faults())
+        })?;
+        for client in 0..self.setup.clients {
+            let Some((ticket, node, since)) = self.clients.pending_call(client) else { continue };
+            if !self.lasting.may_call(node) {
+                self.on_client_timeout(client, ticket);
+                continue;
+            }
+            bound.check(self.now - since, || {
+                let name = &self.nodes[node].name;
+                format!("{name} has not responded to a call; {}", self.describe_lasting_faults())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn describe_lasting_faults(&self) -> String {
+        format!("{:?}; {}", self.lasting.members, self.describe_state())
+    }
+
+    fn begin_next_stage(&mut self) -> Verdict {
+        match (self.lasting.stages_left.pop(), self.leader()) {
+            (None, _) => self.end_lasting_faults(),
+            (Some(stage), None) => self.lasting.stages_left.push(stage),
+            (Some(Stage::Command), Some(leader)) => return self.request_one_command(leader),
+            (Some(Stage::LeaderDies), Some(leader)) => {
+                if self.has_quorum_without(|node| node == leader || self.is_down(node)) {
+                    self.nodes[leader].kept_down = true;
+                    let power = self.choices.chance("power", 500);
+                    self.crash(leader, power);
+                    self.find_fastest_majority();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn end_lasting_faults(&mut self) {
+        let ended = std::mem::take(&mut self.lasting);
+        self.lasting.is_drawn = true;
+        self.clients.set_quota(ended.quota);
+        for node in 0..self.nodes.len() {
+            self.set_slowness(node, Slowness::default());
+            self.nodes[node].kept_down = false;
+        }
+        for client in 0..self.setup.clients {
+            if let Some((ticket, ..)) = self.clients.pending_call(client) {
+                self.on_client_timeout(client, ticket);
+            }
+        }
+        self.heal();
+        // Jobs and messages keep the delays with which they have started.
+        self.progress.moved(self.now + ended.stage_length());
+    }
+}
