@@ -28,6 +28,15 @@ fn mistakes_name_their_line() {
         ("leader = 'n4'", "leader names no member"),
         ("workload.at = 'follower follower follower'", "workload.at names 3 followers"),
         ("faults.x = { kind = 'cut-link', target = 'n2', at_ms = 0 }", "faults.x.target must"),
+        ("faults.x = { kind = 'slow-disk', target = 'n2', at_ms = 0 }", "faults.x.delay_ms is"),
+        (
+            "faults.x = { kind = 'kill', target = 'n2', at_ms = 0, delay_ms = 1 }",
+            "faults.x.delay_ms",
+        ),
+        (
+            "faults.x = { kind = 'reset-connections', target = 'n2', at_ms = 0, for_ms = 1 }",
+            "faults.x.for_ms does not apply",
+        ),
         ("plot = { style = 'time', metrics = ['bytes'] }", "bytes has no plot over time"),
         ("leader = ''", "leader names no member"),
         ("regions.a = { b = 1, c = 1 }", "regions lacks the round trip between b and c"),

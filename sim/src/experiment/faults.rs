@@ -7,13 +7,14 @@ use crate::check::Verdict;
 use crate::queue::Queue;
 use crate::world::World;
 use crate::world::script::Script;
+use crate::world::slowness::Slowness;
 use holdfast_consensus::job::Lane;
 use holdfast_consensus::{Index, Micros, Term};
 use std::collections::BTreeMap;
 
 enum Action<'a> {
     Begin(&'a Fault),
-    End(FaultKind, Vec<usize>, Vec<(usize, usize)>),
+    End(&'a Fault, Vec<usize>, Vec<(usize, usize)>),
     /// The fault that hit the leader at this time has been over for long enough to show whether it is deposed.
     Outlasted(Option<Micros>),
 }
@@ -25,6 +26,8 @@ pub(super) struct Faults<'a> {
     active: BTreeMap<(FaultKind, usize), u32>,
     /// The number of active faults on each link, by sender and receiver.
     cuts: BTreeMap<(usize, usize), u32>,
+    /// The sum of the delays of the active faults on each member.
+    slowness: BTreeMap<usize, Slowness>,
     /// True once a fault has hit a leader or its quorum.
     pub(super) explains_elections: bool,
     /// The latest member to be elected, and its term.
@@ -52,6 +55,7 @@ impl<'a> Faults<'a> {
             queue,
             active: BTreeMap::new(),
             cuts: BTreeMap::new(),
+            slowness: BTreeMap::new(),
             explains_elections: false,
             leader: (leader, Term(0)),
             failed_at: None,
@@ -106,12 +110,13 @@ impl<'a> Faults<'a> {
         {
             match action {
                 Action::Begin(fault) => self.begin(fault, world, clients, samples),
-                Action::End(kind, targets, links) => {
+                Action::End(fault, targets, links) => {
                     for (from, to) in links {
                         self.cuts.entry((from, to)).and_modify(|count| *count -= 1);
                         world.mend(from, to);
                     }
-                    self.end(kind, &targets, world, clients, samples)?;
+                    self.change_delay(fault, &targets, Micros::saturating_sub, world);
+                    self.end(fault.kind, &targets, world, clients, samples)?;
                 }
                 Action::Outlasted(at)
                     if at == self.failed_at && self.impaired_until < now && world.is_serving() =>
@@ -132,14 +137,34 @@ impl<'a> Faults<'a> {
 
     /// True if the leader has links to a majority of members that work.
     fn has_quorum(&self, members: usize) -> bool {
-        let broken = self.impaired(|kind| !cuts_links(kind));
+        let broken = self.impaired(|kind| !cuts_links(kind) && !kind.slows());
         let is_cut = |node| self.cuts.get(&(self.leader.0, node)).is_some_and(|faults| *faults > 0);
         2 * (0..members).filter(|node| !broken.contains(node) && !is_cut(*node)).count() > members
     }
 
-    fn begin(
+    /// Adds a fault's delay to its targets, or takes it away again.
+    fn change_delay(
         &mut self,
         fault: &Fault,
+        targets: &[usize],
+        change: fn(Micros, Micros) -> Micros,
+        world: &mut Script,
+    ) {
+        let Some(delay) = fault.delay_ms else { return };
+        for &node in targets {
+            let slowness = self.slowness.entry(node).or_default();
+            let total = match fault.kind {
+                FaultKind::SlowDisk => &mut slowness.sync,
+                _ => &mut slowness.round_trip,
+            };
+            *total = change(*total, delay.0);
+            world.slow_down(node, *slowness);
+        }
+    }
+
+    fn begin(
+        &mut self,
+        fault: &'a Fault,
         world: &mut Script,
         clients: &mut Clients,
         samples: &mut Samples,
@@ -148,6 +173,12 @@ impl<'a> Faults<'a> {
             .settings
             .select(&fault.target, self.leader.0, &self.impaired(|_| true))
             .expect("the settings are valid");
+        // These may cause an election, but leave no member broken.
+        self.explains_elections |= fault.kind.slows() || fault.kind == FaultKind::ResetConnections;
+        if fault.kind == FaultKind::ResetConnections {
+            return targets.iter().for_each(|node| world.reset_links(*node));
+        }
+        self.change_delay(fault, &targets, Micros::saturating_add, world);
         let members = world.names().len();
         let now = world.now();
         let has_outlasted = self.impaired_until < now && world.leader().is_some();
@@ -165,7 +196,7 @@ impl<'a> Faults<'a> {
                 FaultKind::Pause if world.is_running(node) => world.pause(node),
                 FaultKind::StallDisk => world.stall_lane(node, Lane::Log),
                 FaultKind::DropEntries => world.drop_entries(node, true),
-                FaultKind::None | FaultKind::Pause | FaultKind::Partition | FaultKind::CutLink => {}
+                _ => {}
             }
         }
         let links = links(fault, &targets, self.settings);
@@ -182,7 +213,7 @@ impl<'a> Faults<'a> {
                 2 * if has_leader { targets.len() } else { members - targets.len() } <= members
             }
             FaultKind::CutLink => has_leader && !self.has_quorum(members),
-            FaultKind::DropEntries => false,
+            FaultKind::DropEntries | FaultKind::SlowDisk | FaultKind::SlowLinks => false,
             _ => has_leader,
         };
         self.explains_elections |= hits_leader || !self.has_quorum(members);
@@ -192,7 +223,7 @@ impl<'a> Faults<'a> {
             self.impaired_until = self.impaired_until.max(end.unwrap_or(Micros::MAX));
         }
         if let Some(end) = end {
-            self.queue.push(end, Action::End(fault.kind, targets, links));
+            self.queue.push(end, Action::End(fault, targets, links));
             if hits_leader && world.is_running(self.leader.0) {
                 self.queue.push(
                     end + self.settings.timers.election_ms.1,
@@ -215,7 +246,7 @@ impl<'a> Faults<'a> {
             let has = |kind| self.active.get(&(kind, node)).is_some_and(|count| *count > 0);
             clients.unpowered.retain(|it| *it != node || has(FaultKind::PowerLoss));
             match kind {
-                _ if cuts_links(kind) || has(kind) => {}
+                _ if cuts_links(kind) || kind.slows() || has(kind) => {}
                 FaultKind::Pause => {
                     world.resume(node);
                     clients.resume(node, world.now());

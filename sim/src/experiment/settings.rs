@@ -137,6 +137,7 @@ pub(crate) struct Fault {
     pub(crate) target: String,
     pub(crate) at_ms: TimeRange,
     pub(crate) for_ms: Option<TimeRange>,
+    pub(crate) delay_ms: Option<Time>,
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -150,6 +151,35 @@ pub(crate) enum FaultKind {
     CutLink,
     StallDisk,
     DropEntries,
+    SlowDisk,
+    SlowLinks,
+    ResetConnections,
+}
+
+impl FaultKind {
+    /// True if the fault has a delay, and leaves its members working.
+    pub(super) const fn slows(self) -> bool {
+        matches!(self, Self::SlowDisk | Self::SlowLinks)
+    }
+}
+
+impl Fault {
+    /// Returns the setting that does not suit this kind of fault, and why.
+    const fn unsuitable_setting(&self) -> Option<(&'static str, &'static str)> {
+        match (self.kind, self.delay_ms, self.for_ms) {
+            (FaultKind::None, ..) => None,
+            (kind, None, _) if kind.slows() => {
+                Some(("delay_ms", "is required: the time that is added to a sync or a round trip"))
+            }
+            (kind, Some(_), _) if !kind.slows() => {
+                Some(("delay_ms", "applies only to slow-disk and slow-links; remove it"))
+            }
+            (FaultKind::ResetConnections, _, Some(_)) => {
+                Some(("for_ms", "does not apply, because the members reconnect at once; remove it"))
+            }
+            _ => None,
+        }
+    }
 }
 
 /// The words of a target.
@@ -355,6 +385,9 @@ impl Settings {
         }
         for (name, fault) in &self.faults {
             self.validate_target(fault).map_err(|why| (format!("faults.{name}.target"), why))?;
+            if let Some((key, why)) = fault.unsuitable_setting() {
+                return Err((format!("faults.{name}.{key}"), why.to_owned()));
+            }
         }
         let leader = self.leader.iter().map(|words| ("leader".to_owned(), words));
         let mut selections = leader.chain([("workload.at".to_owned(), &workload.at)]);

@@ -200,11 +200,56 @@ fn only_the_constrained_election_waits_for_the_links_to_heal() {
 }
 
 #[test]
-fn a_lost_forwarded_write_waits_for_the_timeout_of_its_client() {
+fn a_lost_forwarded_write_is_recovered_quickly() {
     let report = report(include_str!("../../experiments/loss.toml"), &[]);
     let slowest = statistic(&report, "latency_ms", "max");
-    let timed_out = Vec::from_iter(slowest.iter().map(|latency| *latency > 1000.0));
-    assert_eq!(timed_out, [false, false, false, true], "{report}");
+    assert!(slowest.len() == 4 && slowest.iter().all(|latency| *latency < 250.0), "{report}");
+}
+
+#[test]
+fn failover_is_proportional_to_the_slowness() {
+    let text = include_str!("../../experiments/slowness.toml").replace("trials = 20", "trials = 5");
+    let report = report(&text, &[]);
+    let delays = [1.0, 100.0, 200.0, 400.0, 800.0, 2500.0].repeat(2);
+    let failovers = medians(&report, "failover_ms");
+    assert_eq!(failovers.len(), delays.len());
+    assert!(
+        failovers.iter().zip(delays).all(|(ms, delay)| *ms <= 1000.0 + 15.0 * delay),
+        "{report}"
+    );
+    assert!(statistic(&report, "failover_ms", "max").iter().all(|it| it.is_finite()), "{report}");
+}
+
+#[test]
+fn only_a_slow_majority_delays_writes_and_only_while_it_is_slow() {
+    let text = r#"
+        trials = 1
+        duration_ms = 3000
+        workload = { at = "leader", interval_ms = 100 }
+        [faults.x]
+        kind = ["slow-disk", "slow-links"]
+        target = ["follower", "follower follower"]
+        delay_ms = 60
+        at_ms = 0
+        for_ms = 1000"#;
+    let report = report(text, &[]);
+    let mut slowest = statistic(&report, "latency_ms", "max");
+    slowest.sort_by(f64::total_cmp);
+    assert!(slowest[1] < 5.0 && slowest[2] > 60.0 && slowest[3] < 130.0, "{report}");
+    assert!(medians(&report, "latency_ms").iter().all(|it| *it < 5.0), "{report}");
+}
+
+#[test]
+fn forwarded_writes_survive_a_reset() {
+    let text = r#"
+        trials = 3
+        network.round_trip_ms = 20
+        workload.at = "follower"
+        faults.x = { kind = "reset-connections", target = "follower", at_ms = 300 }"#;
+    let report = report(text, &[]);
+    assert!((80.0..400.0).contains(&statistic(&report, "latency_ms", "max")[0]), "{report}");
+    assert_eq!(statistic(&report, "retries", "max"), [0.0]);
+    assert_eq!(statistic(&report, "elections", "max"), [0.0]);
 }
 
 #[test]
