@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "the target `long` uses only a part of this module")]
 
 mod dev;
+pub(crate) mod faults;
 mod process;
 mod tcp;
 

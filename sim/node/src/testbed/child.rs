@@ -3,8 +3,10 @@
 use super::{MACHINE, block_on, state};
 use crate::world::{ProcessId, world};
 use holdfast_env::process::{Pipe, Process};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::SetOnce;
 
 /// Above the process ids of real systems, so that a real signal for one reaches nobody.
@@ -28,6 +30,7 @@ pub struct Child {
     id: ProcessId,
     process: Arc<Process>,
     pub(super) log: Pipe,
+    pub(super) sync_delay: Cell<Duration>,
     status: SetOnce<Option<u8>>,
 }
 
@@ -42,6 +45,7 @@ impl Child {
             id: world.executor.new_process(MACHINE),
             process: Arc::new(process),
             log: Pipe::default(),
+            sync_delay: Cell::default(),
             status: SetOnce::new(),
         });
         state.children.borrow_mut().insert(child.id, Rc::clone(&child));
@@ -97,7 +101,19 @@ impl Child {
 /// # Panics
 /// If the testbed has not started such a process.
 pub fn signal(pid: u64, signal: Signal) {
+    with_pid(pid).signal(signal);
+}
+
+/// Makes each later write to a Raft log of this child take that much longer.
+///
+/// # Panics
+/// If the testbed has not started such a process.
+pub fn set_sync_delay(pid: u64, delay: Duration) {
+    with_pid(pid).sync_delay.set(delay);
+}
+
+fn with_pid(pid: u64) -> Rc<Child> {
     let has_pid = |child: &&Rc<Child>| u64::from(child.process.id) == pid;
     let child = state().children.borrow().values().find(has_pid).cloned();
-    child.expect("the testbed has started this process").signal(signal);
+    child.expect("the testbed has started this process")
 }

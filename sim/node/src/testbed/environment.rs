@@ -1,5 +1,6 @@
 //! What the test and its children see of the world.
 
+use super::links::Route;
 use super::{MACHINE, current_child, state};
 use crate::world::environment::in_background;
 use crate::world::machine::WALL_ORIGIN;
@@ -92,7 +93,9 @@ impl Simulation for Environment {
     fn latency(&self, job: &'static str) -> (Duration, Duration) {
         let world = world();
         let (before, after) = world.machines[MACHINE].latency(job, world.now());
-        (Duration::from_micros(before), Duration::from_micros(after))
+        let syncing = current_child().filter(|_| job == "persist");
+        let delay = syncing.map(|child| child.sync_delay.get()).unwrap_or_default();
+        (Duration::from_micros(before) + delay, Duration::from_micros(after))
     }
 
     fn delay(&self, _: Wait) -> Option<Pending<()>> {
@@ -121,7 +124,14 @@ impl Simulation for Environment {
     }
 
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {
-        in_background(network::connect(world(), MACHINE, address))
+        let route = Route::to(address.port());
+        in_background(async move {
+            let connection = network::connect(world(), MACHINE, address).await?;
+            match route {
+                Some(route) => route.admit(connection),
+                None => Ok(connection),
+            }
+        })
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<(SocketAddr, Accept)> {

@@ -1,16 +1,17 @@
 //! Runs an ordinary test in virtual time, on the executor and the network of the simulator.
 //!
-//! A testbed is one machine without faults, workload or checkers. The test starts [`Child`] processes on it, and talks
+//! A testbed is one machine without random faults, workload or checkers. The test starts [`Child`] processes on it, and talks
 //! to them over loopback. The processes run only while the test waits in [`block_on`], so the test itself can be
 //! synchronous. Data directories are in memory. Files that an operator provides, such as configurations, are real.
 
 mod child;
 pub mod disk;
 mod environment;
+pub mod links;
 mod logs;
 mod volumes;
 
-pub use child::{Child, Signal, signal};
+pub use child::{Child, Signal, set_sync_delay, signal};
 
 use crate::setup::Setup;
 use crate::world::{ProcessId, World, world};
@@ -37,6 +38,7 @@ struct State {
     test: Arc<Process>,
     children: RefCell<BTreeMap<ProcessId, Rc<Child>>>,
     volumes: RefCell<Volumes>,
+    links: RefCell<links::Links>,
     reserved_ports: Cell<u16>,
 }
 
