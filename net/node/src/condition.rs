@@ -30,11 +30,11 @@ pub fn admission(node: &Node) -> Admission {
     let condition = match (Condition::of(&published), &rival) {
         (Condition::Stopping, _) if node.peers().removal().is_some() => Condition::Removed,
         (_, Some(why)) => Condition::Displaced(why),
-        (Condition::Leading | Condition::Following(_), _) if is_stalled => Condition::Stalled,
+        (Condition::Leading(_) | Condition::Following(_), _) if is_stalled => Condition::Stalled,
         (condition, None) => condition,
     };
     match condition {
-        Condition::Leading | Condition::Following(_) => Admission::Serve,
+        Condition::Leading(_) | Condition::Following(_) => Admission::Serve,
         // Every other member would forward to this one.
         Condition::Full(_) if published.led_term().is_some() => Admission::Serve,
         Condition::CutOff | Condition::Full(_) | Condition::Behind(_) | Condition::Stalled => {

@@ -245,17 +245,18 @@ mod tests {
             "{}",
             message_for(true, &none)
         );
-        let cases: [(Change, &str); 5] = [
+        let cases: [(Change, &str); 6] = [
             (|r| r.not_ready = Some("behind leader n1".into()), "not ready (behind leader n1)"),
-            (|_| {}, "n1 is the leader, but did not respond"),
+            (|_| {}, "n1 is the leader, but the request did not complete in time; try again"),
+            (|r| r.commit = Index(7), "this node has yet to apply: 7"),
             (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
             (|r| r.held = Some("row P8".into()), "this member is fenced"),
-            (|r| r.role = RoleKind::Leader, "this node is the leader, but no quorum"),
+            (|r| r.role = RoleKind::Leader, "this node is the leader, but the request did not"),
         ];
         for (change, expected) in cases {
             let text = message_for(false, &follower(change));
             assert!(text.contains(expected), "{text}");
-            assert!(!text.contains("no leader with"), "{text}");
+            assert!(!text.contains("quorum"), "{text}");
         }
     }
 

@@ -40,7 +40,7 @@ pub(crate) enum Condition<'a> {
     Behind(&'a str),
     /// It knows a leader, but its disk hangs or it passes no barrier.
     Stalled,
-    Leading,
+    Leading(&'a ReplicaStatus),
     /// As a voter or a learner.
     Following(&'a ReplicaStatus),
 }
@@ -59,7 +59,7 @@ impl<'a> Condition<'a> {
             ReplicaStatus { held: Some(why), .. } => Self::Fenced(why),
             ReplicaStatus { no_space: Some(_), .. } => Self::Full(published),
             ReplicaStatus { leader: None, .. } => Self::CutOff,
-            ReplicaStatus { role: RoleKind::Leader, .. } => Self::Leading,
+            ReplicaStatus { role: RoleKind::Leader, .. } => Self::Leading(replica),
             ReplicaStatus { not_ready: Some(why), .. } => Self::Behind(why),
             ReplicaStatus { not_ready: None, .. } => Self::Following(replica),
         }
@@ -83,13 +83,10 @@ impl<'a> Condition<'a> {
             }
             Self::Behind(why) => elsewhere(&format!("this node is not ready ({why})")),
             Self::Stalled => elsewhere("this node has lost contact with its cluster"),
-            Self::Leading => {
-                "this node is the leader, but no quorum responded in time; try again".to_owned()
+            Self::Leading(replica) => late("this node", replica),
+            Self::Following(replica) => {
+                late(&replica.membership.name_of(replica.leader.unwrap_or_default()), replica)
             }
-            Self::Following(replica) => format!(
-                "{} is the leader, but did not respond to this node in time; try again",
-                replica.membership.name_of(replica.leader.unwrap_or_default())
-            ),
         };
         match effect {
             Effect::NotStarted => Error::not_ready(why),
@@ -109,4 +106,14 @@ impl<'a> Condition<'a> {
             }
         }
     }
+}
+
+/// Describes a timeout on a member that knows its leader. The status does not show what the request has waited for: a
+/// quorum, a leadership transfer, or the entries before it.
+fn late(leader: &str, replica: &ReplicaStatus) -> String {
+    let backlog = match replica.commit.0.saturating_sub(replica.applied.last.index.0) {
+        0 => String::new(),
+        entries => format!(" (committed entries that this node has yet to apply: {entries})"),
+    };
+    format!("{leader} is the leader, but the request did not complete in time{backlog}; try again")
 }

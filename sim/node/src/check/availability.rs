@@ -92,14 +92,12 @@ pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result
     let is_paced = is_late
         && world.setup.disks.percent > 0
         && world.machines[machine].applied() < truth.groups[0].committed.index.0;
+    // Such a call times out although the quorum works, so its error must not say otherwise.
+    let has_waited = (is_paced || is_transferring) && !error.message.contains("quorum");
     let works =
         truth.works(0, machine, since) && (!needs_streams || truth.works(1, machine, since));
     ensure!(
-        is_hasty
-            || is_paced
-            || !works
-            || is_transferring
-            || has_other_reason(request, &truth, sent, error),
+        is_hasty || has_waited || !works || has_other_reason(request, &truth, sent, error),
         "{name} has had a working quorum since {:?}, but a call from {sent} with a timeout of {} ms fails: {error:?}",
         truth.groups.each_ref().map(|it| it.replicas[machine].works_since),
         request.timeout_ms
