@@ -74,10 +74,10 @@ pub enum ChangeRefusal {
         next: Box<Membership>,
     },
     /// The change could not be committed now.
-    #[error("the change needs a majority of the voters before and after it, but no majority responds; \
-        unresponsive: {}", silent.join(", "))]
+    #[error("the change needs a majority of the voters before and after it, but no majority keeps up with \
+        the log; down or lagging: {}", silent.join(", "))]
     NoMajority {
-        /// The names of the unresponsive voters.
+        /// The names of the voters that do not keep up, whether or not they respond.
         silent: Vec<String>,
     },
     /// A new voter has not caught up, and the cluster would have to wait for it.

@@ -33,6 +33,7 @@ mod http_batch;
 mod http_rules;
 mod identity;
 mod keys;
+mod lagging;
 mod lease_rights;
 mod levels;
 mod links;

@@ -13,8 +13,6 @@ use holdfast_consensus::{MemberId, Membership, Micros, Term};
 use holdfast_fsm::{Answer, Command, ReadError};
 use std::fmt;
 
-/// A member that has been silent for this long is unavailable.
-const UNAVAILABLE_AFTER: Micros = 2_000_000;
 /// More voters add little fault tolerance and slow down every write. Further nodes stay learners.
 const VOTERS_MAX: usize = 7;
 
@@ -145,8 +143,8 @@ impl AutoMembership {
         let (observed, members) = (cx.observed, &cx.observed.membership);
         let (_, since) = self.leading.filter(|_| members.outgoing.is_empty())?;
         let silence = |member| silence(member, observed, since);
-        let is_available = |member: &MemberId| silence(*member) < UNAVAILABLE_AFTER;
-        let others_respond = |lost| members.voters.iter().all(|it| *it == lost || is_available(it));
+        let is_available = |member: &MemberId| keeps_up(*member, observed);
+        let others_keep_up = |lost| members.voters.iter().all(|it| *it == lost || is_available(it));
         let candidates = candidates(observed);
         // Two members share a name while one is replacing the other.
         let shared = members.names.values().filter(|name| named(name, members).count() > 1);
@@ -154,7 +152,7 @@ impl AutoMembership {
             let voter = named(name, members).find(|member| members.voters.contains(member));
             if let Some(lost) = voter.or_else(|| named(name, members).next())
                 && rules.replace_after().is_some_and(|after| silence(lost) >= after)
-                && self.may_replace(lost, others_respond(lost), cx)
+                && self.may_replace(lost, others_keep_up(lost), cx)
             {
                 return Some(Change::Replace { name: name.clone(), lost });
             }
@@ -174,10 +172,10 @@ impl AutoMembership {
     }
 
     /// Checks the conditions other than silence, and warns if one is not met.
-    fn may_replace(&self, member: MemberId, others_respond: bool, cx: &mut Context<'_>) -> bool {
+    fn may_replace(&self, member: MemberId, others_keep_up: bool, cx: &mut Context<'_>) -> bool {
         let name = cx.observed.membership.name_of(member);
-        let text = if !self.history.allows(member, others_respond, cx.observed) {
-            let why = match others_respond {
+        let text = if !self.history.allows(member, others_keep_up, cx.observed) {
+            let why = match others_keep_up {
                 true => "no other voter is known to predate that series of replacements",
                 false => "another voter is unavailable",
             };
@@ -213,12 +211,17 @@ fn is_connected(member: MemberId, observed: &Observation) -> bool {
     observed.introduced.iter().any(|peer| peer.member == member && peer.is_connected)
 }
 
+/// True if this leader can count on the member for commits.
+fn keeps_up(member: MemberId, observed: &Observation) -> bool {
+    let mut peers = observed.introduced.iter();
+    member == observed.member
+        || peers.any(|it| it.member == member && it.is_connected && it.keeps_up)
+}
+
 /// Returns how long a member has not responded. Time before `leading_since` does not count, because
 /// the member had no reason to respond to this node then.
 fn silence(member: MemberId, observed: &Observation, leading_since: Micros) -> Micros {
     let Some(peer) = observed.progress.iter().find(|peer| peer.member == member) else { return 0 };
     let led_for = observed.now.saturating_sub(leading_since);
-    let silent = peer.silent.unwrap_or(led_for).min(led_for);
-    // A closed connection shows sooner than silence that the member is unavailable.
-    if is_connected(member, observed) { silent } else { silent.max(UNAVAILABLE_AFTER) }
+    peer.silent.unwrap_or(led_for).min(led_for)
 }

@@ -49,7 +49,7 @@ pub struct Observation {
     pub introduced: Vec<Peer>,
 }
 
-/// Another process, as the transport knows it.
+/// Another process, as the transport and the leader know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Its member id.
@@ -60,12 +60,14 @@ pub struct Peer {
     pub is_connected: bool,
     /// Whether it has no data.
     pub is_empty: bool,
+    /// Whether it has recently made this node's entries durable. Always false on a follower.
+    pub keeps_up: bool,
 }
 
 impl Peer {
     /// Describes the sender of `hello`, as seen by a member of `cluster`.
     #[must_use]
-    pub fn new(hello: Hello, connections: usize, cluster: ClusterId) -> Self {
+    pub fn new(hello: Hello, connections: usize, cluster: ClusterId, keeps_up: bool) -> Self {
         // A node that was about to join when the leader changed knows the cluster id and nothing else.
         let has_no_log = hello.membership.names.is_empty() && hello.durable == LogId::default();
         Self {
@@ -73,6 +75,7 @@ impl Peer {
             is_connected: connections > 0,
             is_empty: hello.cluster == ClusterId::default()
                 || hello.cluster == cluster && has_no_log,
+            keeps_up,
             owner: Owner { node: hello.name, volume: VolumeId(hello.volume) },
         }
     }

@@ -52,6 +52,7 @@ mod runner;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]
 pub mod tls;
+mod transfer;
 mod upgrade;
 mod wording;
 
@@ -94,5 +95,6 @@ pub mod internal {
     pub use crate::registry::{Pending, Registry, Unfit};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};
+    pub use crate::transfer::TransferPlan;
     pub use crate::wording::{FrontEnd, advises_replacement};
 }

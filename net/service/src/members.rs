@@ -8,6 +8,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{ClusterId, MemberId};
+use holdfast_host::internal::TransferPlan;
 use holdfast_host::{MembershipOutcome, MembershipRequest};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::config::check_name;
@@ -253,34 +254,35 @@ async fn lead(node: &Node, name: &str, within: Duration) -> Result<MembersChange
     if !matches!(node.barrier(within).await, Outcome::Ready { .. }) {
         return Err(no_leader(node));
     }
-    let published = node.published();
-    let replica = published.replica.as_ref().ok_or_else(|| no_leader(node))?;
-    let to = resolve(name, &replica.membership)
-        .map_err(|why| Error::new(Kind::NotFound, "not_found", why.to_string()))?;
-    let name = replica.membership.name_of(to);
-    if replica.leader != Some(to) {
-        if replica.leader != Some(node.member()) {
-            return Err(no_leader(node));
+    let name = match node.host().plan_transfer(name) {
+        TransferPlan::Start { to, name } => transfer(node, to, &name, within).await.map(|()| name),
+        TransferPlan::Leads(name) => Ok(name),
+        TransferPlan::NotLeader => Err(no_leader(node)),
+        TransferPlan::NoMember(why) => {
+            Err(Error::new(Kind::NotFound, "not_found", why.to_string()))
         }
-        // Writes are blocked during a leadership transfer.
-        let within_reach = 1000 * node.config().timing.election_max_ms;
-        let peer = replica.peers.iter().find(|peer| peer.member == to);
-        if peer.and_then(|peer| peer.silent).is_none_or(|silent| silent > within_reach) {
-            return Err(Error::unavailable(format!(
-                "{name} does not answer now, and cannot take leadership"
-            )));
-        }
-        match node.transfer(to, within).await {
-            Outcome::Ready { .. } | Outcome::Committed { .. } => {}
-            Outcome::NotCommitted(Refusal::DiskFull) => {
-                let why = format!(
-                    "{name} is low on disk space, and would hand leadership back immediately: free some there first"
-                );
-                let full = Error::new(Kind::DiskFull, "disk_full", why);
-                return Err(full.not_committed());
-            }
-            other => return Err(Error::from_outcome(other, false, &node.published())),
-        }
-    }
+        TransferPlan::Lags(name) => Err(Error::unavailable(format!(
+            "{name} is down or lagging, and cannot take leadership until it keeps up"
+        ))),
+    }?;
     Ok(MembersChanged { done: true, leader: Some(name), ..MembersChanged::default() })
+}
+
+async fn transfer(node: &Node, to: MemberId, name: &str, within: Duration) -> Result<(), Error> {
+    match node.transfer(to, within).await {
+        Outcome::Ready { .. } | Outcome::Committed { .. } => Ok(()),
+        Outcome::NotCommitted(Refusal::DiskFull) => {
+            let why = format!(
+                "{name} is low on disk space, and would hand leadership back immediately: free some there first"
+            );
+            Err(Error::new(Kind::DiskFull, "disk_full", why).not_committed())
+        }
+        Outcome::NotCommitted(Refusal::Busy) => {
+            let message = format!(
+                "{name} did not take over in time, or the leader is busy with another transfer; try again"
+            );
+            Err(Error { message, ..Error::busy() })
+        }
+        other => Err(Error::from_outcome(other, false, &node.published())),
+    }
 }

@@ -85,7 +85,7 @@ fn membership_commands_are_idempotent_and_need_a_majority() {
     cluster.kill(2);
     is_missed(&cluster, "n3");
     let why = last_words(&cluster.run_at(1, &["cluster", "leave", "n2", "--timeout", "4"]), 3);
-    assert!(why.contains("no majority") && why.contains("unresponsive: n3."), "{why}");
+    assert!(why.contains("no majority") && why.contains("down or lagging: n3."), "{why}");
     cluster.start_seeded(3, &[]);
     twice(&cluster, &["replace", "n3", "--with", "n4"]);
     assert_eq!(cluster.voters(0), ["n1", "n2", "n4"]);
@@ -219,7 +219,7 @@ fn a_leader_stopped_during_a_stalled_transfer_picks_another_target() {
     kill(cluster.node(2).pid(), Signal::STOP);
     // The caller times out, and the transfer continues for an election timeout.
     let (status, body) = http(cluster.port, "POST", "/v1/members/n3/lead?timeout_ms=300", b"");
-    assert!(status == 503 && !body.contains("does not answer now"), "{status} {body}");
+    assert!(status == 503 && !body.contains("down or lagging"), "{status} {body}");
     kill(cluster.node(0).pid(), Signal::TERM);
     cluster.node(0).wait_for_line("n2 takes over", |line| line.contains("was handed over"));
 }

@@ -68,12 +68,12 @@ impl History {
     pub(super) fn allows(
         &self,
         member: MemberId,
-        others_respond: bool,
+        others_keep_up: bool,
         observed: &Observation,
     ) -> bool {
         let Some((last, age)) = self.last(observed) else { return self.stored.is_none() };
         last.member == member.0
             || age >= INTERVAL
-            || others_respond && !self.next(member, observed).survivors.is_empty()
+            || others_keep_up && !self.next(member, observed).survivors.is_empty()
     }
 }

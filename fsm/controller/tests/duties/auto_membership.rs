@@ -13,8 +13,13 @@ fn host(rules: &'static str, empty: &[u64]) -> Host {
     let mut host = Host::new();
     host.put(Rules::KEY, rules);
     for (id, n) in (100..).zip(empty) {
-        let peer =
-            Peer { member: MemberId(id), owner: owner(*n), is_connected: true, is_empty: true };
+        let peer = Peer {
+            member: MemberId(id),
+            owner: owner(*n),
+            is_connected: true,
+            is_empty: true,
+            keeps_up: false,
+        };
         host.observed.introduced.push(peer);
     }
     host
@@ -157,7 +162,7 @@ fn a_replacement_needs_a_barrier_unchanged_conditions_and_a_stored_record() {
 }
 
 #[test]
-fn an_empty_node_joins_as_a_learner_and_is_promoted_while_all_voters_respond() {
+fn an_empty_node_joins_as_a_learner_and_is_promoted_while_all_voters_keep_up() {
     for rules in [r#"{"join":"learner"}"#, VOTER] {
         assert_eq!(change(without_n3(rules, &[4])), Some(Change::Join("n4".into())));
     }
@@ -168,7 +173,11 @@ fn an_empty_node_joins_as_a_learner_and_is_promoted_while_all_voters_respond() {
     assert_eq!(with_learner(host(VOTER, &[])), Some(Change::Promote("n9".into())));
     assert_eq!(with_learner(host(r#"{"join":"learner"}"#, &[])), None);
     assert_eq!(with_learner(without_n3(VOTER, &[])), None);
+    let mut lagging = host(VOTER, &[]);
+    lagging.observed.introduced[0].keeps_up = false;
+    assert_eq!(with_learner(lagging), None);
     let mut seven = host(VOTER, &[]);
     seven.configure(voters(1..=7));
+    (4..=7).for_each(|n| seven.set_peer(n, true, Some(0)));
     assert_eq!(with_learner(seven), None);
 }

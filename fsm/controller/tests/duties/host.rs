@@ -71,12 +71,13 @@ impl Host {
         self.apply([Body::Membership(membership.into())]);
     }
 
-    /// Sets whether member `n` is connected, and how long it has been silent.
+    /// Sets whether member `n` is connected, and how long it has been silent. It keeps up if it has just responded.
     pub(crate) fn set_peer(&mut self, n: u64, is_connected: bool, silent: Option<Micros>) {
         let (member, observed) = (MemberId(n), &mut self.observed);
         for peers in [&mut observed.accepted, &mut observed.introduced] {
             peers.retain(|peer| peer.member != member);
-            peers.push(Peer { member, owner: owner(n), is_connected, is_empty: false });
+            let keeps_up = silent == Some(0);
+            peers.push(Peer { member, owner: owner(n), is_connected, is_empty: false, keeps_up });
         }
         observed.progress.retain(|peer| peer.member != member);
         observed.progress.push(PeerStatus {

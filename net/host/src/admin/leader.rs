@@ -3,10 +3,11 @@
 use super::wire::{AdminError, Done, Operation, Request, Response};
 use crate::clock;
 use crate::host_core::HostCore;
+use crate::transfer::TransferPlan;
 use AdminError::{Incomplete, Rejected};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::{
-    MembershipBlocker, MembershipOutcome, MembershipRequest, Unfulfilled, resolve,
+    MembershipBlocker, MembershipOutcome, MembershipRequest, Unfulfilled,
 };
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
@@ -50,18 +51,16 @@ async fn transfer(host: &HostCore, name: &str, within: Duration) -> Response {
     let until = clock::instant() + within;
     // A deposed leader must not report that it leads.
     host.catch_up(until).await.map_err(Incomplete)?;
-    let published = host.primary.state.get();
-    let replica = published.replica.as_ref().filter(|it| it.leader == Some(it.member));
-    let replica = replica.ok_or_else(leader_changed)?;
-    let to = resolve(name, &replica.membership).map_err(|why| Rejected(why.to_string()))?;
-    if to == replica.member {
-        return Ok(Done::default());
-    }
-    // Writes are blocked during a transfer, so do not start one that cannot succeed.
-    let silent = replica.peers.iter().find(|peer| peer.member == to).and_then(|peer| peer.silent);
-    if silent.is_none_or(|silent| silent > 1000 * host.settings.timing.election_max_ms) {
-        return Err(Incomplete(format!("{name} does not respond; start it")));
-    }
+    let to = match host.plan_transfer(name) {
+        TransferPlan::Start { to, .. } => to,
+        TransferPlan::Leads(leader) if leader == host.settings.name => return Ok(Done::default()),
+        TransferPlan::Leads(_) | TransferPlan::NotLeader => return Err(leader_changed()),
+        TransferPlan::NoMember(why) => return Err(Rejected(why.to_string())),
+        TransferPlan::Lags(name) => {
+            let why = format!("{name} is down or lagging; start it, or wait until it keeps up");
+            return Err(Incomplete(why));
+        }
+    };
     Err(match host.primary.call(Call::Transfer { to }, clock::until(until), None).await {
         Outcome::NotCommitted(Refusal::NotVoter) => {
             Rejected(format!("{name} is not a voter; promote it with `Host::join` first"))

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a removal never takes the quorum of an additional group. The voters that stay must be a majority of
 //! the group. A node that is still running also gives up its vote in the group first: only the leader of that group
-//! knows which of its members work, and it rejects a change that the working members could not commit.
+//! knows which of its members keep up, and it rejects a change that those members could not commit.
 
 use super::record::{LEAVES_WITHIN_MS, Leaving, Record, read, replace};
 use super::survey::{Confirmed, Survey, survey};
@@ -55,7 +55,7 @@ impl Departure<'_> {
                 announce(host, group, self.voter).await;
             }
             outcome = Err(format!(
-                "group {group} still needs the vote of {name}; a majority of its other voters must be healthy{}",
+                "group {group} still needs the vote of {name}; a majority of its other voters must run and keep up{}",
                 host.settings.front_end.hint(" (see `holdfast status`)")
             ));
         }

@@ -40,6 +40,9 @@ pub struct Published {
     /// A write to its log is overdue.
     #[doc(hidden)]
     pub write_stalled: bool,
+    /// The peers that have recently made its entries durable. Empty unless it is the leader.
+    #[doc(hidden)]
+    pub keeping_up: Vec<MemberId>,
     /// Its configuration is committed and not joint.
     pub(crate) is_settled: bool,
 }
@@ -55,6 +58,7 @@ impl Published {
             caught_up,
             leads_since: None,
             write_stalled: false,
+            keeping_up: Vec::new(),
             is_settled: false,
         }
     }

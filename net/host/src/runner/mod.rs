@@ -447,6 +447,7 @@ impl<M: StateMachine> Runner<M> {
         self.has_been_ready |= status.not_ready.is_none();
         self.handle.state.update(|p| {
             p.write_stalled = core.write_stalled();
+            p.keeping_up = core.keeping_up(self.now);
             p.is_settled =
                 status.membership.outgoing.is_empty() && core.membership().0 <= status.commit;
             (p.caught_up, p.leads_since, p.replica) =

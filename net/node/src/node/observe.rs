@@ -2,6 +2,7 @@
 
 use super::Node;
 use holdfast_consensus::event::RoleKind;
+use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_controller::{Observation, Peer};
 use holdfast_fsm::records::{Owner, VolumeId};
@@ -30,7 +31,11 @@ impl Node {
 /// Describes this node and one of its replicas.
 pub(crate) fn observe(node: &Node, replica: &ReplicaStatus) -> Observation {
     let (me, peers) = (node.peers().me(), node.peers());
-    let peer = |hello, connections| Peer::new(hello, connections, me.cluster);
+    let metadata = node.published();
+    let peer = |hello: Hello, connections| {
+        let keeps_up = metadata.keeping_up.contains(&hello.member);
+        Peer::new(hello, connections, me.cluster, keeps_up)
+    };
     let accepted = peers.seen().into_values().map(|it| peer(it.hello, it.connections));
     let introduced = peers.acquaintances().into_values().map(|it| peer(it.hello, it.connections));
     Observation {
