@@ -6,7 +6,7 @@
 use super::preferred::Preferred;
 use crate::fault::Refusal;
 use crate::message::Outcome;
-use crate::replica::ReplicaStatus;
+use crate::replica::{PeerStatus, ReplicaStatus};
 use crate::{MemberId, Micros, Ticket};
 use std::cmp::Reverse;
 
@@ -71,7 +71,7 @@ impl Handover {
         matches!(self.stage, Stage::Finished)
     }
 
-    /// When to call [`Handover::step`] next.
+    /// When to call [`Handover::step_among`] next.
     #[must_use]
     pub const fn due_at(&self) -> Option<Micros> {
         match self.stage {
@@ -80,13 +80,46 @@ impl Handover {
         }
     }
 
-    /// Takes the next step. A transfer must use `ticket`. `successor` is the replica's own choice of target.
+    /// Takes the next step. A transfer must use `ticket`. `successor` is the replica's own choice of target, and
+    /// `keeping_up` lists the peers that have recently made its entries durable.
+    pub fn step_among(
+        &mut self,
+        (now, ticket): (Micros, Ticket),
+        replica: &ReplicaStatus,
+        preferred: &Preferred,
+        successor: Option<MemberId>,
+        keeping_up: &[MemberId],
+    ) -> Step {
+        let favourites = preferred.among(&replica.membership, keeping_up);
+        let is_eligible = |peer: &PeerStatus| keeping_up.contains(&peer.member);
+        let to = self.choose(replica, favourites, successor, is_eligible);
+        self.advance(now, ticket, replica, to)
+    }
+
+    /// Like [`Handover::step_among`], among the peers that respond.
+    #[deprecated(note = "use `step_among`, which takes the members that keep up")]
     pub fn step(
         &mut self,
         (now, ticket): (Micros, Ticket),
         replica: &ReplicaStatus,
         preferred: &Preferred,
         successor: Option<MemberId>,
+    ) -> Step {
+        // A transfer to a member that has just died would use up half of the time.
+        let up_to_date = preferred.up_to_date(replica, self.election_timeout / 2);
+        let favourites = preferred.among(&replica.membership, &up_to_date);
+        let responds =
+            |peer: &PeerStatus| peer.silent.is_some_and(|it| it <= self.election_timeout);
+        let to = self.choose(replica, favourites, successor, responds);
+        self.advance(now, ticket, replica, to)
+    }
+
+    fn advance(
+        &mut self,
+        now: Micros,
+        ticket: Ticket,
+        replica: &ReplicaStatus,
+        candidate: Option<MemberId>,
     ) -> Step {
         self.stage = Stage::Finished;
         if replica.leader != Some(replica.member) {
@@ -98,25 +131,22 @@ impl Handover {
             }
             return Step::Idle;
         }
-        let Some(to) = self.choose(replica, preferred, successor) else { return Step::Idle };
+        let Some(to) = candidate else { return Step::Idle };
         self.stage = Stage::Transferring(ticket, to, now);
         Step::Transfer { to, is_retry: self.target.replace(to) == Some(to) }
     }
 
+    /// The first that has not failed, of the preferred voters, the successor and the other eligible voters.
     fn choose(
         &self,
         replica: &ReplicaStatus,
-        preferred: &Preferred,
+        preferred: Vec<MemberId>,
         successor: Option<MemberId>,
+        is_eligible: impl Fn(&PeerStatus) -> bool,
     ) -> Option<MemberId> {
-        let (members, mut peers) = (&replica.membership, replica.peers.clone());
-        peers.retain(|peer| {
-            members.voters.contains(&peer.member)
-                && peer.silent.is_some_and(|silent| silent <= self.election_timeout)
-        });
+        let mut peers = replica.peers.clone();
+        peers.retain(|peer| replica.membership.voters.contains(&peer.member) && is_eligible(peer));
         peers.sort_by_key(|peer| Reverse(peer.match_index));
-        // A transfer to a member that has just died would use up half of the time.
-        let preferred = preferred.keeping_up(members, &peers, self.election_timeout / 2);
         // If the leader's disk is full, the replica accepts a target with a full disk. Only its own choice avoids one.
         let preferred = preferred.into_iter().filter(|_| replica.no_space.is_none());
         let mut candidates = preferred.chain(successor).chain(peers.iter().map(|peer| peer.member));

@@ -4,16 +4,20 @@
 
 use crate::fault::Refusal;
 use crate::message::Outcome;
-use crate::replica::{PeerStatus, ReplicaStatus};
+use crate::replica::ReplicaStatus;
 use crate::{Index, MemberId, Membership, Micros};
 
 /// The consecutive steps at which a member must have kept up. A member in a restart loop is not worth an election.
 const STEADY_STEPS: u32 = 3;
-/// A member that has been silent for this long does not keep up.
+/// In [`Preference::step`], a member that has been silent for this long does not keep up.
 const PEER_TIMEOUT: Micros = 1_000_000;
-/// The first and the longest pause between two transfers. The pause doubles, because a member with a slow disk gives
-/// leadership back each time.
-const BACKOFF: (Micros, Micros) = (5_000_000, 600_000_000);
+/// The first pause between two turns of the preferred members. The pause doubles, because a member with a slow disk or
+/// a flapping link loses leadership each time.
+const PAUSE_MIN: Micros = 5_000_000;
+/// The longest pause.
+const PAUSE_MAX: Micros = 600_000_000;
+/// After this long without a turn, the pauses start over.
+const FORGET_AFTER: Micros = 2 * PAUSE_MAX;
 
 /// The preferred members as of the last step.
 #[derive(Clone, Debug, Default)]
@@ -24,26 +28,39 @@ pub struct Preferred {
 }
 
 impl Preferred {
-    /// The preferred voters that have that commit index and responded within `timeout`, the most preferred first.
-    pub(super) fn keeping_up(
-        &self,
-        members: &Membership,
-        peers: &[PeerStatus],
-        timeout: Micros,
-    ) -> Vec<MemberId> {
-        let keeps_up = |peer: &&PeerStatus| {
-            members.voters.contains(&peer.member)
-                && peer.match_index >= self.commit
-                && peer.silent.is_some_and(|silent| silent < timeout)
-        };
-        let eligible = || peers.iter().filter(keeps_up).map(|peer| peer.member);
-        let member_named =
-            |name: &String| eligible().find(|member| members.name_of(*member) == *name);
-        self.names.iter().filter_map(member_named).collect()
+    /// The preferred voters among `eligible`, the most preferred first.
+    pub(super) fn among(&self, members: &Membership, eligible: &[MemberId]) -> Vec<MemberId> {
+        let voters = || eligible.iter().copied().filter(|member| members.voters.contains(member));
+        let voter_named = |name: &String| voters().find(|member| members.name_of(*member) == *name);
+        self.names.iter().filter_map(voter_named).collect()
+    }
+
+    /// The peers that have that commit index and responded within `timeout`. The deprecated steps get only a status,
+    /// so they use this estimate of who keeps up.
+    pub(super) fn up_to_date(&self, replica: &ReplicaStatus, timeout: Micros) -> Vec<MemberId> {
+        let peers = replica.peers.iter().filter(|peer| {
+            peer.match_index >= self.commit && peer.silent.is_some_and(|silent| silent < timeout)
+        });
+        peers.map(|peer| peer.member).collect()
+    }
+
+    fn includes(&self, member: MemberId, members: &Membership) -> bool {
+        self.names.contains(&members.name_of(member))
     }
 }
 
+/// A time at which a preferred member got leadership, or was offered it.
+#[derive(Copy, Clone, Debug)]
+struct Turn {
+    at: Micros,
+    /// The time until the next transfer may start.
+    pause: Micros,
+}
+
 /// Decides when a leader transfers leadership to a preferred member.
+///
+/// Every member counts the turns that it sees, whoever started them. The pause between two transfers therefore grows
+/// even if each failure of a preferred member elects another leader.
 #[derive(Debug, Default)]
 pub struct Preference {
     preferred: Preferred,
@@ -51,38 +68,56 @@ pub struct Preference {
     full: Vec<MemberId>,
     /// The candidate, and for how many steps it has kept up.
     steady: Option<(MemberId, u32)>,
-    /// The time of the last transfer, and the pause after it.
-    last_transfer: Option<(Micros, Micros)>,
+    last_turn: Option<Turn>,
+    /// True if the last known leader was not preferred.
+    is_displaced: bool,
 }
 
 impl Preference {
-    /// Returns the member to transfer leadership to, if any. Call it about once a second, with the names in order of
-    /// preference.
+    /// Returns the member to transfer leadership to, if any. Call it on every member about once a second, with the
+    /// names in order of preference. `keeping_up` lists the peers that have recently made the leader's entries durable.
+    pub fn step_among(
+        &mut self,
+        now: Micros,
+        names: &[String],
+        replica: &ReplicaStatus,
+        keeping_up: &[MemberId],
+    ) -> Option<MemberId> {
+        if self.preferred.names != names {
+            // The failures of other members say nothing about these.
+            *self = Self::default();
+            self.preferred.names = names.to_vec();
+        }
+        self.preferred.commit = replica.commit;
+        if let Some(leader) = replica.leader {
+            self.on_leader(now, self.preferred.includes(leader, &replica.membership));
+        }
+        let candidate = self.best_candidate(replica.member, &replica.membership, keeping_up);
+        if candidate.is_none() {
+            self.full.clear();
+        }
+        // A leader with a full disk chooses a target with free space by itself.
+        self.due(candidate.filter(|_| replica.no_space.is_none()), now)
+    }
+
+    /// Like [`Preference::step_among`], among the peers that respond and have the commit index of the previous step.
+    #[deprecated(note = "use `step_among`, which takes the members that keep up")]
     pub fn step(
         &mut self,
         now: Micros,
         names: &[String],
         replica: &ReplicaStatus,
     ) -> Option<MemberId> {
-        self.preferred.names = names.to_vec();
-        let candidate = self.best_candidate(
-            &self.preferred,
-            replica.member,
-            &replica.membership,
-            &replica.peers,
-        );
-        if candidate.is_none() {
-            self.full.clear();
-        }
-        self.preferred.commit = replica.commit;
-        // A leader with a full disk chooses a target with free space by itself.
-        self.due(candidate.filter(|_| replica.no_space.is_none()), now)
+        self.step_among(now, names, replica, &self.preferred.up_to_date(replica, PEER_TIMEOUT))
     }
 
     /// Handles the outcome of the transfer.
     pub fn completed(&mut self, to: MemberId, outcome: &Outcome) {
-        if *outcome == Outcome::NotCommitted(Refusal::DiskFull) {
-            self.full.push(to);
+        match outcome {
+            Outcome::NotCommitted(Refusal::DiskFull) => self.full.push(to),
+            // This turn was counted when it started.
+            Outcome::Ready { .. } => self.is_displaced = false,
+            _ => {}
         }
     }
 
@@ -92,18 +127,31 @@ impl Preference {
         &self.preferred
     }
 
-    /// The first preferred voter that keeps up, unless this member is preferred itself. Only a leader has peers.
+    /// Counts a turn if a preferred member has taken over from one that is not.
+    fn on_leader(&mut self, now: Micros, is_preferred: bool) {
+        if is_preferred && self.is_displaced {
+            self.count_turn(now);
+        }
+        self.is_displaced = !is_preferred;
+    }
+
+    fn count_turn(&mut self, now: Micros) {
+        let recent = self.last_turn.filter(|turn| now < turn.at + FORGET_AFTER);
+        let pause = recent.map_or(PAUSE_MIN, |turn| (2 * turn.pause).min(PAUSE_MAX));
+        self.last_turn = Some(Turn { at: now, pause });
+    }
+
+    /// The first preferred voter that keeps up, unless this member is preferred itself. Only a leader has any.
     fn best_candidate(
         &self,
-        preferred: &Preferred,
         me: MemberId,
         members: &Membership,
-        peers: &[PeerStatus],
+        keeping_up: &[MemberId],
     ) -> Option<MemberId> {
-        if preferred.names.contains(&members.name_of(me)) || !members.outgoing.is_empty() {
+        if self.preferred.includes(me, members) || !members.outgoing.is_empty() {
             return None;
         }
-        let mut eligible = preferred.keeping_up(members, peers, PEER_TIMEOUT).into_iter();
+        let mut eligible = self.preferred.among(members, keeping_up).into_iter();
         eligible.find(|member| !self.full.contains(member))
     }
 
@@ -112,12 +160,11 @@ impl Preference {
         let before = self.steady.filter(|(member, _)| Some(*member) == candidate);
         self.steady = candidate.map(|member| (member, before.map_or(1, |(_, steps)| steps + 1)));
         let (member, _) = self.steady.filter(|(_, steps)| *steps >= STEADY_STEPS)?;
-        let pause = match self.last_transfer {
-            Some((at, pause)) if now < at + pause => return None,
-            Some((at, pause)) if now < at + 2 * BACKOFF.1 => (2 * pause).min(BACKOFF.1),
-            _ => BACKOFF.0,
-        };
-        (self.steady, self.last_transfer) = (None, Some((now, pause)));
+        if self.last_turn.is_some_and(|turn| now < turn.at + turn.pause) {
+            return None;
+        }
+        self.steady = None;
+        self.count_turn(now);
         Some(member)
     }
 }
@@ -126,42 +173,46 @@ impl Preference {
 mod tests {
     use super::*;
 
+    const SECOND: Micros = 1_000_000;
+
     #[test]
-    fn only_unpreferred_leader_transfers_to_caught_up_voter() {
+    fn only_unpreferred_leader_transfers_to_voter_that_keeps_up() {
         let members = Membership::of_voters([1, 2, 3].map(|n| (MemberId(n), format!("n{n}"))));
-        let preference = Preference::default();
-        let candidate = |names: &[&str], (index, silent)| {
-            let peer = |n, index, silent| PeerStatus {
-                member: MemberId(n),
-                match_index: Index(index),
-                silent,
-                state: "replicate",
-            };
-            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            let peers = [peer(2, 9, Some(0)), peer(3, index, silent)];
-            preference
-                .best_candidate(
-                    &Preferred { names, commit: Index(9) },
-                    MemberId(1),
-                    &members,
-                    &peers,
-                )
-                .map(|member| member.0)
+        let candidate = |names: &[&str], keeping_up: &[u64]| {
+            let mut preference = Preference::default();
+            preference.preferred.names = names.iter().map(|name| (*name).to_owned()).collect();
+            let keeping_up = Vec::from_iter(keeping_up.iter().copied().map(MemberId));
+            preference.best_candidate(MemberId(1), &members, &keeping_up).map(|member| member.0)
         };
-        assert_eq!(candidate(&["n3", "n2"], (9, Some(0))), Some(3));
-        for lagging in [(8, Some(0)), (9, Some(PEER_TIMEOUT)), (9, None)] {
-            assert_eq!(candidate(&["n3", "n2"], lagging), Some(2));
-        }
+        assert_eq!(candidate(&["n3", "n2"], &[2, 3]), Some(3));
+        assert_eq!(candidate(&["n3", "n2"], &[2]), Some(2));
         for names in [&["n3", "n1"][..], &["n9"], &[]] {
-            assert_eq!(candidate(names, (9, Some(0))), None);
+            assert_eq!(candidate(names, &[2, 3]), None);
         }
     }
 
     #[test]
     fn repeated_transfers_back_off() {
         let mut preference = Preference::default();
-        let due = |s: &u64| preference.due(Some(MemberId(2)), s * 1_000_000).is_some();
+        let due = |s: &u64| preference.due(Some(MemberId(2)), s * SECOND).is_some();
         let at: Vec<u64> = (0..2000).filter(due).collect();
         assert_eq!(at, [2, 7, 17, 37, 77, 157, 317, 637, 1237, 1837]);
+    }
+
+    #[test]
+    fn a_turn_counts_once_whoever_starts_it() {
+        let pause = |preference: &Preference| preference.last_turn.map(|turn| turn.pause);
+        let mut preference = Preference::default();
+        preference.on_leader(0, true);
+        assert_eq!(pause(&preference), None, "it has led since before this member started");
+        preference.on_leader(SECOND, false);
+        preference.on_leader(2 * SECOND, true);
+        assert_eq!(pause(&preference), Some(PAUSE_MIN));
+        preference.on_leader(3 * SECOND, false);
+        let due = (3..).find(|s| preference.due(Some(MemberId(2)), s * SECOND).is_some());
+        assert_eq!(due, Some(7));
+        preference.completed(MemberId(2), &Outcome::Ready { applied: Index(9), age: 0 });
+        preference.on_leader(8 * SECOND, true);
+        assert_eq!(pause(&preference), Some(2 * PAUSE_MIN));
     }
 }

@@ -10,5 +10,6 @@ mod history_keys;
 mod moves;
 #[path = "../platform/mod.rs"]
 mod platform;
+mod preferred;
 mod replacing;
 mod tombstones;

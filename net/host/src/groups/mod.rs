@@ -78,6 +78,13 @@ impl Groups {
         running.map(|(group, handle)| Arc::new(GroupStatus::of(group, handle))).collect()
     }
 
+    /// The handle of each running group, by its number.
+    #[must_use]
+    pub fn handles(&self) -> BTreeMap<u64, Handle> {
+        let open = self.open.borrow();
+        open.iter().filter_map(|(group, handle)| Some((*group, handle.clone()?))).collect()
+    }
+
     /// Asks all groups to stop.
     pub(crate) fn stop(&self) {
         self.stopping.send_replace(true);

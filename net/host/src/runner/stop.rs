@@ -45,8 +45,7 @@ impl<M: StateMachine> Runner<M> {
             // The host asks its additional groups more than once during one shutdown.
             return self.link.group != 0;
         }
-        let election = 1000 * self.link.host.settings.timing.election_max_ms;
-        self.handover = Some(Handover::new(self.now, election));
+        self.handover = Some(Handover::new(self.now, self.replica.core().election_timeout()));
         self.handle.state.update(|p| p.phase = Phase::Stopping);
         // Callers that wait for a leader are better served by another member.
         self.replica.refuse_leaderless(&mut self.effects);
@@ -61,7 +60,9 @@ impl<M: StateMachine> Runner<M> {
         let Some(handover) = self.handover.as_mut().filter(is_due) else { return };
         let (status, successor) = (self.replica.status(now), self.replica.core().successor());
         let (deadline, preferred) = (handover.deadline(), self.handle.state.preferred());
-        match handover.step((now, self.next_ticket), &status, &preferred, successor) {
+        let keeping_up = self.replica.core().keeping_up(now);
+        let ticket = self.next_ticket;
+        match handover.step_among((now, ticket), &status, &preferred, successor, &keeping_up) {
             Step::Idle => {}
             Step::HandedOver => self.log_handover(format_args!("leadership was handed over")),
             Step::Transfer { to, is_retry } => {

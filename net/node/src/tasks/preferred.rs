@@ -1,38 +1,56 @@
-//! Transfers leadership to the members that the cluster rules prefer.
+//! Transfers the leadership of every group to the members that the cluster rules prefer.
 
 use crate::node::Node;
-use holdfast_consensus::duty::preferred;
+use futures_util::future::join_all;
+use holdfast_consensus::duty::preferred::Preference;
 use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_host::clock;
+use holdfast_host::internal::Handle;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The timeout of a transfer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the duty on a node.
+/// Runs the duty in each group of a node.
 #[derive(Debug, Default)]
-pub(super) struct Preference(preferred::Preference);
+pub(super) struct Preferences(BTreeMap<u64, Preference>);
 
-impl Preference {
-    /// Transfers leadership if this node leads and one of these names should.
-    pub(super) async fn follow(&mut self, node: &Node, names: &[String], replica: &ReplicaStatus) {
-        let target = self.0.step(clock::now(), names, replica);
-        node.host.primary.state.set_preferred(self.0.preferred().clone());
-        let Some(to) = target else { return };
-        let (name, outcome) = (replica.membership.name_of(to), node.transfer(to, TIMEOUT).await);
-        self.0.completed(to, &outcome);
-        match outcome {
-            Outcome::NotCommitted(Refusal::DiskFull) => {
-                tracing::warn!("{name} is preferred as leader, and is low on disk space");
-            }
-            Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
-                tracing::warn!("the leadership transfer to {name} failed, will retry: {why}");
-            }
-            _ => {
-                tracing::info!("handed leadership to {name}, which the rules of the cluster prefer")
-            }
+impl Preferences {
+    /// Transfers the leadership of each group that this node leads and one of these names should.
+    pub(super) async fn follow(&mut self, node: &Node, names: &[String]) {
+        let mut handles = node.groups().handles();
+        handles.insert(0, node.host.primary.clone());
+        self.0.retain(|group, _| handles.contains_key(group));
+        for group in handles.keys() {
+            self.0.entry(*group).or_default();
         }
+        let groups = self.0.iter_mut();
+        join_all(groups.map(|(group, duty)| follow_in(*group, &handles[group], duty, names))).await;
+    }
+}
+
+async fn follow_in(group: u64, handle: &Handle, duty: &mut Preference, names: &[String]) {
+    let published = handle.state.get();
+    let (Some(replica), None) = (&published.replica, published.not_ready()) else { return };
+    let target = duty.step_among(clock::now(), names, replica, &published.keeping_up);
+    handle.state.set_preferred(duty.preferred().clone());
+    let Some(to) = target else { return };
+    let outcome = handle.call(Call::Transfer { to }, TIMEOUT, None).await;
+    duty.completed(to, &outcome);
+    let name = replica.membership.name_of(to);
+    let prefix = if group == 0 { String::new() } else { format!("group {group}: ") };
+    match outcome {
+        Outcome::NotCommitted(Refusal::DiskFull) => {
+            tracing::warn!("{prefix}{name} is preferred as leader, and is low on disk space");
+        }
+        Outcome::NotCommitted(why) | Outcome::Unknown(why) => {
+            tracing::warn!("{prefix}the leadership transfer to {name} failed, will retry: {why}");
+        }
+        _ => tracing::info!(
+            "{prefix}handed leadership to {name}, which the rules of the cluster prefer"
+        ),
     }
 }

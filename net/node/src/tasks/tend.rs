@@ -1,6 +1,6 @@
 //! Runs the [`AutoMembership`] duty, and turns its changes into membership requests.
 
-use super::preferred::Preference;
+use super::preferred::Preferences;
 use super::runner::Runner;
 use crate::node::{MembershipOutcome, MembershipRequest, Node};
 use holdfast_controller::Duty;
@@ -15,15 +15,11 @@ const TIMEOUT: Duration = Duration::from_micros(AutoMembership::TIMEOUT);
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Node>) {
     let mut runner = Runner::new(&node, AutoMembership::default());
-    let (mut preference, rate_limit) = (Preference::default(), LogLimiter::default());
+    let mut preferences = Preferences::default();
+    let rate_limit = LogLimiter::default();
     while let Some(request) = runner.run().await {
         match request {
-            Request::PreferLeaders(names) => {
-                let published = node.published();
-                if let (Some(replica), None) = (&published.replica, published.not_ready()) {
-                    preference.follow(&node, &names, replica).await;
-                }
-            }
+            Request::PreferLeaders(names) => preferences.follow(&node, &names).await,
             Request::Change(change) => request_change(&node, change, &rate_limit).await,
         }
         runner.respond(());

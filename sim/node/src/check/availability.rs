@@ -87,7 +87,9 @@ pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result
     let needs_streams = error.details.contains_key("group")
         || error.message.contains("group ")
         || has_streams && !is_late;
-    let is_transferring = world.intents.borrow().heirs.values().any(|until| *until >= since);
+    let has_heir =
+        |group: usize| world.intents.borrow().heirs[group].values().any(|it| *it >= since);
+    let is_transferring = has_heir(0) || needs_streams && has_heir(1);
     // A store on a scaled-down disk that is nearly full paces its entries, so a call may wait behind them.
     let is_paced = is_late
         && world.setup.disks.percent > 0

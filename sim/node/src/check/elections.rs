@@ -8,17 +8,17 @@ use crate::world::{MILLISECOND, SECOND, World, sleep, world};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::{MemberId, Term};
 
-/// Allows a transfer of the metadata group to this node to start now.
-fn allow_transfer(world: &World, name: &str) {
+/// Allows a transfer of a group to this node to start now.
+fn allow_transfer(world: &World, group: usize, name: &str) {
     let until = world.now() + world.setup.election() + service_time(world);
-    world.intents.borrow_mut().heirs.insert(name.to_owned(), until);
+    world.intents.borrow_mut().heirs[group].insert(name.to_owned(), until);
 }
 
 /// Runs a call that asks for a transfer to this node.
 pub(crate) async fn requested<T>(name: &str, call: impl Future<Output = T>) -> T {
     let mut call = std::pin::pin!(call);
     let poll = std::future::poll_fn(|cx| {
-        allow_transfer(&world(), name);
+        allow_transfer(&world(), 0, name);
         call.as_mut().poll(cx)
     });
     poll.await
@@ -65,10 +65,9 @@ pub(super) fn on_transfer(
     to: MemberId,
 ) -> Result<(), String> {
     let (now, name) = (world.now(), world.ledger.borrow().log(group).members().name_of(to));
-    let is_allowed = group == 0
-        && [&name, &to.to_string()]
-            .iter()
-            .any(|it| world.intents.borrow().heirs.get(*it) >= Some(&now));
+    let is_allowed = [&name, &to.to_string()]
+        .iter()
+        .any(|it| world.intents.borrow().heirs[group].get(*it) >= Some(&now));
     let works =
         truth(world).works(group, machine.number, now.saturating_sub(world.setup.election()));
     ensure!(
@@ -137,16 +136,18 @@ pub(crate) fn on_stop(world: &World, machine: &Machine) {
 pub(super) fn audit(world: &World) -> Result<(), String> {
     let (truth, log) = (truth(world), &world.ledger.borrow().metadata);
     let preferred = log.record("members", log.end())["prefer_leaders"].as_array();
-    if let Some((names, leader)) = preferred.zip(truth.groups[0].leader())
-        && names.iter().all(|it| *it != world.machines[leader].name)
-    {
+    for (group, all) in truth.groups.iter().enumerate() {
+        let Some((names, leader)) = preferred.zip(all.leader()) else { continue };
+        if names.iter().any(|it| *it == world.machines[leader].name) {
+            continue;
+        }
         let (members, now) = (log.members(), world.now());
         let heirs = world.machines.iter().filter(|it| {
             names.iter().any(|name| *name == it.name)
                 && members.names.values().any(|name| *name == it.name)
                 && !truth.is_down((leader, it.number), now, 2 * world.setup.election())
         });
-        heirs.for_each(|it| allow_transfer(world, &it.name));
+        heirs.for_each(|it| allow_transfer(world, group, &it.name));
     }
     let vacant = truth.groups.each_ref().map(|it| it.vacant_since);
     let patience = 10 * (world.setup.election() + service_time(world));

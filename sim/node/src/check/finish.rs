@@ -188,7 +188,7 @@ pub(crate) fn is_placed(world: &World) -> Result<(), String> {
     members(world).try_for_each(|it| super::copies::is_swept(world, it))
 }
 
-/// The preferred leader leads, and retention has removed old events and tombstones.
+/// The preferred leader leads both groups, and retention has removed old events and tombstones.
 pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
     let (rules, leader) =
         (rules(world), members(world).find(|it| it.leads()).ok_or("no node leads")?);
@@ -200,6 +200,11 @@ pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
         preferred.is_none_or(|name| *name == leader.name),
         "{} leads instead of {preferred:?}",
         leader.name
+    );
+    let streams = super::quorum::truth(world).groups[1].leader().map(|it| &world.machines[it].name);
+    ensure!(
+        preferred.zip(streams).is_none_or(|(name, leader)| name == leader),
+        "{streams:?} leads the streams instead of {preferred:?}"
     );
     for (name, stream) in world.ledger.borrow().streams.latest().streams() {
         let is_brief = stream.settings.retention_ms.is_some_and(|ms| ms <= 2_000);

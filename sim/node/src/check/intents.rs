@@ -11,8 +11,8 @@ pub(crate) struct Intents {
     pub(crate) removals: BTreeSet<MemberId>,
     /// The names of the members that were declared lost, although they may still run.
     pub(crate) suspects: BTreeSet<String>,
-    /// The nodes that may be handed the leadership of the metadata group, and until when.
-    pub(crate) heirs: BTreeMap<String, Micros>,
+    /// The nodes that may be handed the leadership of each group, and until when.
+    pub(crate) heirs: [BTreeMap<String, Micros>; 2],
     /// The nodes whose partitions may move without their records.
     pub(crate) lost: BTreeSet<String>,
     /// The partitions that may move, and those whose moves may be aborted: any, or the one with this number.
