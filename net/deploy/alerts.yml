@@ -25,6 +25,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Member {{ $labels.member }} of cluster {{ $labels.cluster_id }} is down or unreachable.'
+      - alert: HoldfastLinkMissing
+        # A member that most nodes miss is down, which has an alert of its own.
+        expr: >-
+          holdfast_member_linked == 0
+          and on (cluster_id, member) avg by (cluster_id, member) (holdfast_member_up) > 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has no link with member {{ $labels.member }}, which other nodes reach.'
       - alert: HoldfastClusterDown
         expr: >-
           max by (cluster_id) (last_over_time(holdfast_raft_running[1d]) unless on (job, instance) holdfast_ready)

@@ -55,6 +55,20 @@ tests:
       - {eval_time: 6m, alertname: HoldfastMemberDown, exp_alerts: [
           {exp_labels: {severity: warning, cluster_id: a, member: n3},
            exp_annotations: {summary: 'Member n3 of cluster a is down or unreachable.'}}]}
+  - name: HoldfastLinkMissing
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_member_linked{instance="n2",cluster_id="a",member="n3"}', values: '1x4 0x9'}
+      - {series: 'holdfast_member_up{instance="n1",cluster_id="a",member="n3"}', values: '1x14'}
+      - {series: 'holdfast_member_up{instance="n2",cluster_id="a",member="n3"}', values: '1x4 0x9'}
+      - {series: 'holdfast_member_up{instance="n3",cluster_id="a",member="n3"}', values: '1x14'}
+      - {series: 'holdfast_member_linked{instance="m1",cluster_id="b",member="n3"}', values: '0x14'}
+      - {series: 'holdfast_member_up{instance="m1",cluster_id="b",member="n3"}', values: '0x14'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HoldfastLinkMissing, exp_alerts: []}
+      - {eval_time: 6m, alertname: HoldfastLinkMissing, exp_alerts: [
+          {exp_labels: {severity: warning, instance: n2, cluster_id: a, member: n3},
+           exp_annotations: {summary: 'n2 has no link with member n3, which other nodes reach.'}}]}
   - name: HoldfastClusterDown
     interval: 1m
     input_series:

@@ -7,6 +7,7 @@ mod bad_input;
 mod bad_member;
 mod binary;
 mod brokers;
+mod can_stop;
 mod changes;
 mod client_tools;
 mod client_transactions;

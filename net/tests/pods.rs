@@ -1,4 +1,4 @@
-//! What the Helm chart relies on: readiness as a voter, safe stops, local access and token rotation.
+//! What the Helm chart relies on: readiness as a voter, draining, local access and token rotation.
 
 use crate::common::streams::said;
 use crate::common::{
@@ -40,26 +40,6 @@ fn the_voter_probe_needs_a_vote_in_every_group() {
     trio.start_seeded(3, &[]);
     trio.ready(3);
     wait_for_probe(trio.port + 3, 503, "group 1000");
-}
-
-#[test]
-fn a_member_cannot_stop_while_another_is_down() {
-    let _testbed = Testbed::start();
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::of_three(dir.path(), &[]);
-    let expect = |trio: &Cluster, name, code| {
-        eventually(&format!("{name}: exit status {code}"), || {
-            (trio.run_at(0, &["cluster", "can-stop", name]).status.code() == Some(code))
-                .then_some(())
-        });
-    };
-    expect(&trio, "n1", 0);
-    trio.kill(2);
-    [("n1", 1), ("n3", 0), ("n9", 2)]
-        .into_iter()
-        .for_each(|(name, code)| expect(&trio, name, code));
-    trio.kill(1);
-    expect(&trio, "n1", 0);
 }
 
 #[test]

@@ -15,6 +15,8 @@ pub enum AlarmKind {
     LowSpace,
     /// The live data has reached the quota.
     Quota,
+    /// Two running members cannot exchange messages.
+    MissingLink,
     /// Partitions are on a disk that no connected voter has.
     Stranded,
     /// The directories of partitions have disappeared.
@@ -29,12 +31,13 @@ pub enum AlarmKind {
 
 impl AlarmKind {
     /// Every kind with its stable name.
-    pub const ALL: [(Self, &str); 10] = [
+    pub const ALL: [(Self, &str); 11] = [
         (Self::Rival, "rival"),
         (Self::DiskFull, "disk_full"),
         (Self::Corrupt, "corrupt"),
         (Self::LowSpace, "low_space"),
         (Self::Quota, "quota"),
+        (Self::MissingLink, "missing_link"),
         (Self::Stranded, "stranded"),
         (Self::Missing, "missing"),
         (Self::Quarantined, "quarantined"),

@@ -35,6 +35,7 @@ pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_rival_nodes", "gauge", "Reachable nodes that run another cluster under the names of this one"),
     ("holdfast_peer_lag_entries", "gauge", "Replication lag in entries, by `peer`; only the leader exports it"),
     ("holdfast_peer_queue_bytes", "gauge", "Bytes queued, by `peer` and `lane`: at most 4 MiB urgent and 32 MiB bulk"),
+    ("holdfast_member_linked", "gauge", "1 if the member is this node or is connected to it in both directions, by `cluster_id` and `member`"),
     ("holdfast_member_up", "gauge", "1 if the member is this node or is connected to it, by `cluster_id` and `member`"),
     ("holdfast_member_silent_seconds", "gauge", "Time since the member last responded to this leader, by `cluster_id` and `member`"),
     ("holdfast_member_below_floor", "gauge", "1 on the leader while the member's build blocks newer entry types, by `cluster_id` and `member`"),

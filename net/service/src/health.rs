@@ -2,13 +2,17 @@
 //!
 //! `/v1/status`, the status page, `holdfast status` and `holdfast health` all show the result of [`assess`].
 
+pub mod links;
 pub(crate) mod local;
+pub mod stop;
 pub(crate) mod sweep;
+pub mod voters;
 
-use super::report::{ClusterStatus, MemberStatus};
+use super::report::{ClusterStatus, LocalStatus, MemberStatus};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use voters::{Configuration, Voters};
 
 /// The name of group 0.
 pub(crate) const METADATA: &str = "metadata";
@@ -45,6 +49,28 @@ pub struct Replica {
     pub healthy: bool,
     /// Why it is not healthy.
     pub reason: Option<String>,
+    /// True if it must neither vote nor acknowledge entries.
+    #[serde(default)]
+    pub fenced: bool,
+    /// Absent if it has none, or runs an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub configuration: Option<Configuration>,
+}
+
+impl Replica {
+    /// A member's replica of the metadata group.
+    pub(crate) fn of_metadata(status: &LocalStatus, configuration: Option<Configuration>) -> Self {
+        let member = &status.member;
+        Self {
+            role: member.role.clone(),
+            member: member.member.clone(),
+            commit: member.commit.unwrap_or(0),
+            last: member.last.unwrap_or(0),
+            fenced: member.held.is_some(),
+            configuration,
+            ..Self::default()
+        }
+    }
 }
 
 /// The health of a group. The order is from best to worst.
@@ -84,6 +110,8 @@ pub struct GroupHealth {
     /// The highest term that a replica reports.
     pub term: u64,
     pub replicas: Vec<ReplicaHealth>,
+    #[serde(flatten)]
+    pub voters: Voters,
 }
 
 /// The health of a group on one node.
@@ -133,11 +161,19 @@ impl GroupHealth {
             (Some(_), false) => Health::Degraded,
             (Some(_), true) => Health::Healthy,
         };
-        Self { group, name: name.to_owned(), health, leader, term, replicas }
+        Self {
+            group,
+            name: name.to_owned(),
+            health,
+            leader,
+            term,
+            replicas,
+            voters: Voters::default(),
+        }
     }
 }
 
-/// The replicas of additional groups that each node reports, by node name.
+/// The replicas that each node reports, by node name.
 pub type Reports = BTreeMap<String, Vec<Replica>>;
 
 /// The health of the metadata group, and of every group that a node reports.
@@ -145,15 +181,24 @@ pub fn assess(cluster: &ClusterStatus, reports: &Reports) -> Vec<GroupHealth> {
     let members = cluster.members.iter().map(ReplicaHealth::of_member).collect();
     let metadata = GroupHealth::new((0, METADATA), (cluster.leader.clone(), cluster.term), members);
     let numbers: BTreeSet<_> = reports.values().flatten().map(|replica| replica.group).collect();
-    let others = numbers.into_iter().map(|group| additional(group, cluster, reports));
-    [metadata].into_iter().chain(others).collect()
+    let others = numbers.range(1..).map(|group| additional(*group, cluster, reports));
+    let with_voters = |group: GroupHealth| {
+        let voters = Voters::of(&replicas_of(group.group, reports), group.leader.as_deref());
+        GroupHealth { voters, ..group }
+    };
+    [metadata].into_iter().chain(others).map(with_voters).collect()
+}
+
+/// The reported replicas of one group, by node name.
+fn replicas_of(group: u64, reports: &Reports) -> BTreeMap<&str, &Replica> {
+    reports
+        .iter()
+        .filter_map(|(node, all)| Some((node.as_str(), all.iter().find(|r| r.group == group)?)))
+        .collect()
 }
 
 fn additional(group: u64, cluster: &ClusterStatus, reports: &Reports) -> GroupHealth {
-    let reported: BTreeMap<&str, &Replica> = reports
-        .iter()
-        .filter_map(|(node, all)| Some((node.as_str(), all.iter().find(|r| r.group == group)?)))
-        .collect();
+    let reported = replicas_of(group, reports);
     // A healthy member that omits the group runs an earlier release, or does not take part. Neither is a fault.
     let silent = cluster.members.iter();
     let silent = silent.filter(|m| !m.healthy && !reported.contains_key(m.name.as_str()));

@@ -108,12 +108,12 @@ impl Service {
     }
 }
 
-/// Stranded partitions have a gauge of their own, because they concern another node.
+/// Stranded partitions and missing links have gauges of their own, because they concern another node.
 fn alarm_gauges(node: &Node) -> String {
     let mut out = String::new();
     let alarms = node.alarms();
     for (kind, name) in AlarmKind::ALL {
-        if !matches!(kind, AlarmKind::Stranded | AlarmKind::Other) {
+        if !matches!(kind, AlarmKind::MissingLink | AlarmKind::Stranded | AlarmKind::Other) {
             let is_raised = alarms.iter().any(|alarm| alarm.kind == kind);
             gauge(&mut out, &format!("holdfast_alarm{{kind=\"{name}\"}}"), is_raised.into());
         }
@@ -202,10 +202,13 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
     for seat in roster::others(node) {
         *members.entry(seat.name).or_insert(true) &= seat.is_connected;
     }
+    let unlinked = node.unlinked();
     for (name, up) in members {
         let labels = format!("{{{cluster},member=\"{name}\"}}");
         let below = outdated.as_ref().is_some_and(|all| all.contains(&name));
         gauge(&mut out, &format!("holdfast_member_up{labels}"), u64::from(up));
+        let is_linked = unlinked.iter().all(|member| member.name != name);
+        gauge(&mut out, &format!("holdfast_member_linked{labels}"), u64::from(up && is_linked));
         gauge(&mut out, &format!("holdfast_member_below_floor{labels}"), u64::from(below));
     }
     // A hung member keeps its connections, so only the leader notices it.

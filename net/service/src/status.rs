@@ -1,5 +1,7 @@
 //! The status of this node, and of the whole cluster.
 
+use super::health::links::{self, Link, LinkReport, Unlinked};
+use super::health::voters::Configuration;
 use super::health::{self, GroupHealth, Replica, Reports};
 use super::report::{ClusterStatus, DamageView, LocalStatus, MemberStatus, PeerView};
 use super::roster::{self, Seat};
@@ -19,6 +21,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +40,38 @@ struct LocalReport {
     groups: Vec<Replica>,
     #[serde(flatten)]
     alarms: AlarmReport,
+    /// The voters of the metadata group. Absent while there is no cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    configuration: Option<Configuration>,
+    /// The members with which this node cannot exchange messages. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unlinked: Vec<Unlinked>,
+}
+
+impl LocalReport {
+    fn of(node: &Node, groups: Vec<Replica>) -> Self {
+        let published = node.published();
+        let replica = published.replica.as_ref();
+        Self {
+            status: local(node),
+            groups,
+            alarms: AlarmReport::of(&node.alarms()),
+            configuration: replica.and_then(|it| Configuration::of(it, &published.keeping_up)),
+            unlinked: Unlinked::of(node),
+        }
+    }
+
+    /// Its replicas of all groups, by the name of its node.
+    fn replicas(&self) -> (String, Vec<Replica>) {
+        let metadata = Replica::of_metadata(&self.status, self.configuration.clone());
+        let replicas = [metadata].into_iter().chain(self.groups.iter().cloned());
+        (self.status.member.name.clone(), replicas.collect())
+    }
+
+    fn links(&self) -> LinkReport {
+        let MemberStatus { name, member, .. } = &self.status.member;
+        LinkReport { name: name.clone(), member: member.clone(), unlinked: self.unlinked.clone() }
+    }
 }
 
 /// A list of alarms.
@@ -88,6 +123,9 @@ pub struct ClusterReport {
     groups: Vec<Replica>,
     /// The health of every Raft group across all members, starting with the metadata group.
     pub(super) raft_groups: Vec<GroupHealth>,
+    /// The pairs of responding members that cannot exchange messages now. Absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    missing_links: BTreeSet<Link>,
     #[serde(flatten)]
     pub(super) alarms: AlarmReport,
     /// The responding node's revision history. Absent unless etcd's API is enabled.
@@ -193,13 +231,9 @@ impl Service {
         if !only_local {
             return Ok(Status::Cluster(Box::new(cluster(node, groups).await)));
         }
-        let (report, newest_type) = (
-            LocalReport { status: local(node), groups, alarms: AlarmReport::of(&node.alarms()) },
-            node.peers().me().newest_type,
-        );
         Ok(Status::Local(Box::new(NodeReport {
-            report,
-            newest_type,
+            report: LocalReport::of(node, groups),
+            newest_type: node.peers().me().newest_type,
             entry_types: node.entry_types(),
             history: HistoryReport::of(node),
             disk: DiskReport::of(node),
@@ -266,38 +300,37 @@ fn peer_view(replica: &ReplicaStatus, peer: &PeerStatus) -> PeerView {
 }
 
 pub(super) async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterReport {
-    let mine = local(node);
+    let mine = LocalReport::of(node, groups.clone());
+    let cluster = mine.status.cluster.clone();
     let word = node.sign_request(&Method::GET, LOCAL).await;
     let ask =
-        |seat| env::spawn(query_member(Arc::clone(node), seat, mine.cluster.clone(), word.clone()));
+        |seat| env::spawn(query_member(Arc::clone(node), seat, cluster.clone(), word.clone()));
     let asked = Vec::from_iter(roster::others(node).into_iter().map(ask));
-    let mut members = vec![mine.member.clone()];
-    let mut views = vec![(mine.term, mine.leader.clone())];
-    let mut reports = Reports::from([(mine.member.name.clone(), groups.clone())]);
+    let mut members = vec![mine.status.member.clone()];
+    let mut responses = vec![mine];
     let mut alarms = node.stranded_alarms().await;
-    alarms.extend(node.alarms());
     for task in asked {
         match task.await {
             Ok((member, report)) => {
-                if let Some(LocalReport { status, groups, alarms: theirs }) = report {
-                    alarms.extend(theirs.list());
-                    views.push((status.term, status.leader));
-                    reports.insert(member.name.clone(), groups);
-                }
                 members.push(member);
+                responses.extend(report);
             }
             Err(e) => tracing::error!("a status request failed: {e}"),
         }
     }
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let term = views.iter().map(|(term, _)| *term).max().unwrap_or(0);
+    let link_reports = Vec::from_iter(responses.iter().map(LocalReport::links));
+    alarms.extend(responses.iter().flat_map(|report| report.alarms.list()));
+    alarms.extend(links::alarms(&link_reports));
+    let term = responses.iter().map(|report| report.status.term).max().unwrap_or(0);
     // Only the newest term's leader counts, and only if it responds.
-    let leader = views
-        .into_iter()
-        .filter(|(t, _)| *t == term)
-        .find_map(|(_, leader)| leader)
+    let leader = responses
+        .iter()
+        .filter(|report| report.status.term == term)
+        .find_map(|report| report.status.leader.clone())
         .filter(|name| members.iter().any(|m| m.name == *name && m.pid.is_some()));
-    let status = ClusterStatus { leader, term, cluster: mine.cluster, members };
+    let status = ClusterStatus { leader, term, cluster, members };
+    let reports = Reports::from_iter(responses.iter().map(LocalReport::replicas));
     let (raft_groups, levels) = (health::assess(&status, &reports), node.levels());
     let ClusterStatus { leader, term, cluster, members } = status;
     let with_build =
@@ -311,6 +344,7 @@ pub(super) async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterRe
         entry_types: node.entry_types(),
         groups,
         raft_groups,
+        missing_links: links::missing(&link_reports),
         alarms: AlarmReport::of(&alarms),
         history: HistoryReport::of(node),
         disk: DiskReport::of(node),

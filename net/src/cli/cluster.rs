@@ -17,6 +17,7 @@ use holdfast_node::auth::records::Strangers;
 use holdfast_node::client::{Answer, escape};
 use holdfast_node::config::check_name;
 use holdfast_node::stderr::say;
+use holdfast_service::health::stop::objection;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -110,9 +111,11 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Check that stopping a member would not make it the second one that is down
+    /// Check that every Raft group would keep working without a member
     ///
-    /// Exits with 1 if the member votes in a group that has a leader and another unhealthy replica.
+    /// Exits with 1 unless a remaining voter reaches a majority that keeps up, over links that exist now.
+    /// Also exits with 1 if a group has a leader and another unhealthy replica. The only member of a
+    /// cluster can always stop.
     #[command(verbatim_doc_comment)]
     CanStop {
         /// Name of the member
@@ -246,14 +249,12 @@ async fn can_stop(client: &ClientArgs, name: &str) -> Result<(), Failure> {
     if members.iter().all(|member| member["name"] != name) {
         return Err(Failure::usage(no_member(name, &members)));
     }
-    for group in super::health::groups_of(&status.body)?.iter().filter(|it| it.leader.is_some()) {
-        let (own, others): (Vec<_>, Vec<_>) = group.replicas.iter().partition(|it| it.node == name);
-        if own.iter().any(|it| matches!(it.role.as_str(), "leader" | "follower"))
-            && let Some(other) = others.iter().find(|it| !it.healthy)
-        {
+    let missing = super::health::missing_links_of(&status.body)?;
+    for group in super::health::groups_of(&status.body)? {
+        if let Some(why) = objection(name, &group, &missing) {
             return Err(Failure::check(format!(
-                "group {} needs {name}, because {} is unhealthy; `holdfast health` shows why",
-                group.group, other.node
+                "group {} needs {name}, because {why}",
+                group.group
             )));
         }
     }

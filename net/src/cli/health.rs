@@ -6,10 +6,13 @@ use super::{ClientArgs, Failure, print_line};
 use clap::Args;
 use holdfast_env::{self as env, clock};
 use holdfast_server::http::ClusterStatus;
+use holdfast_service::health::links::Link;
 use holdfast_service::health::{GroupHealth, Health, Replica, Reports, STREAMS, assess};
 use hyper::StatusCode;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Pause between two checks with `--wait`.
@@ -137,11 +140,25 @@ pub(super) fn groups_of(body: &[u8]) -> Result<Vec<GroupHealth>, Failure> {
         groups: Vec<Replica>,
         raft_groups: Option<Vec<GroupHealth>>,
     }
-    let Response { cluster, groups, raft_groups } = serde_json::from_slice(body)
-        .map_err(|e| Failure::environment(format!("the response is not a cluster status: {e}")))?;
+    let Response { cluster, groups, raft_groups } = parse_status(body)?;
     // An earlier release reports only its own replicas of additional groups.
     let own = || Reports::from([("the endpoint".to_owned(), groups)]);
     Ok(raft_groups.unwrap_or_else(|| assess(&cluster, &own())))
+}
+
+/// The missing links in a response of `/v1/status`. An earlier release reports none.
+pub(super) fn missing_links_of(body: &[u8]) -> Result<BTreeSet<Link>, Failure> {
+    #[derive(Deserialize)]
+    struct Response {
+        #[serde(default)]
+        missing_links: BTreeSet<Link>,
+    }
+    parse_status::<Response>(body).map(|response| response.missing_links)
+}
+
+fn parse_status<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body)
+        .map_err(|e| Failure::environment(format!("the response is not a cluster status: {e}")))
 }
 
 fn title(group: &GroupHealth) -> String {

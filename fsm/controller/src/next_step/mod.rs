@@ -111,7 +111,7 @@ pub fn next_step(facts: &Facts) -> NextStep {
         .or_else(|| facts.for_quorum())
         .or_else(|| facts.alarm_up_to(AlarmKind::DiskFull))
         .or_else(|| facts.for_members())
-        .or_else(|| facts.alarm_up_to(AlarmKind::Quota))
+        .or_else(|| facts.alarm_up_to(AlarmKind::MissingLink))
         .or_else(|| facts.for_unhealthy_member())
         .or_else(|| facts.for_learner_with_records())
         .or_else(|| for_partitions(&facts.plan))

@@ -2,6 +2,7 @@
 
 use crate::handle::Handle;
 use crate::handle::state::Phase;
+use holdfast_consensus::MemberId;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::ReplicaStatus;
@@ -86,6 +87,9 @@ pub struct GroupStatus {
     pub replica: ReplicaStatus,
     /// Why it has stopped on this node, if it has.
     pub stopped: Option<String>,
+    /// The peers that have recently made its entries durable. Empty unless it is the leader.
+    #[doc(hidden)]
+    pub keeping_up: Vec<MemberId>,
     /// It has been ready since it was opened.
     has_caught_up: bool,
 }
@@ -98,7 +102,8 @@ impl GroupStatus {
             Phase::Stopped(why) => Some(why.clone()),
             _ => None,
         };
-        Self { group, replica, stopped, has_caught_up: published.caught_up }
+        let keeping_up = published.keeping_up.clone();
+        Self { group, replica, stopped, keeping_up, has_caught_up: published.caught_up }
     }
 
     /// Returns why even stale reads are rejected. A replica that has caught up once serves them

@@ -17,6 +17,7 @@ pub mod fault;
 pub mod frames;
 pub(crate) mod groups;
 mod in_groups;
+mod links;
 mod listen;
 mod members;
 pub mod pace;

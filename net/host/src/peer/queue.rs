@@ -65,6 +65,11 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// True while a connection empties the queue.
+    pub(super) fn is_up(&self) -> bool {
+        self.lock().up
+    }
+
     /// Queues a message, or returns it if the queue is full or closed.
     pub fn push(&self, message: Message) -> Pushed {
         let mut state = self.lock();

@@ -10,6 +10,8 @@ mod former;
 pub(crate) mod history;
 #[doc(hidden)]
 pub mod levels;
+#[doc(hidden)]
+pub mod links;
 mod log_time;
 pub(crate) mod observe;
 #[doc(hidden)]
@@ -113,6 +115,7 @@ pub struct Node {
     pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) budgets: budgets::Exchange,
     read_age: age::ReadAge,
+    missing_since: links::MissingSince,
     pub(crate) log_clock: log_time::LogClock,
     /// Notified when the node is asked to stop.
     pub(crate) stopping: Notify,
@@ -180,6 +183,7 @@ impl Node {
             remote_keys: remote_keys.map_or_else(OnceLock::new, OnceLock::from),
             budgets: budgets::Exchange::default(),
             read_age: age::ReadAge::default(),
+            missing_since: links::MissingSince::default(),
             log_clock: log_time::LogClock::default(),
             stopping: Notify::new(),
             unlocked: Arc::default(),

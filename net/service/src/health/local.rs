@@ -1,6 +1,7 @@
 //! This node's replicas of the additional Raft groups: all groups except the metadata group.
 
 use super::Replica;
+use super::voters::Configuration;
 use crate::Service;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;
@@ -100,6 +101,8 @@ fn running(status: &GroupStatus, should_vote: bool) -> Replica {
         ready,
         healthy: reason.is_none(),
         reason,
+        fenced: replica.held.is_some(),
+        configuration: Configuration::of(replica, &status.keeping_up),
     }
 }
 
