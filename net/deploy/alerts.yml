@@ -66,11 +66,17 @@ groups:
           summary: 'The live data on {{ $labels.instance }} exceeds 80% of its quota, at which growth is rejected.'
       - alert: HoldfastAlarm
         # The other kinds have alerts of their own.
-        expr: holdfast_alarm{kind!~"rival|disk_full|corrupt|missing|quarantined|unreliable_disk"} == 1
+        expr: holdfast_alarm{kind!~"rival|disk_full|corrupt|missing|quarantined|short_timers|unreliable_disk"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has the alarm {{ $labels.kind }}. `holdfast health` names the next step.'
+      - alert: HoldfastTimersTooShort
+        expr: holdfast_alarm{kind="short_timers"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk or the links of {{ $labels.instance }} are too slow for the election timeout. `holdfast health` shows which.'
       - alert: HoldfastHeld
         expr: holdfast_held == 1
         labels: {severity: critical}

@@ -357,7 +357,12 @@ tests:
     input_series:
       - {series: 'holdfast_alarm{instance="n1",kind="quota"}', values: '0x4 1x30'}
       - {series: 'holdfast_alarm{instance="n2",kind="unreliable_disk"}', values: '1x35'}
+      - {series: 'holdfast_alarm{instance="n3",kind="short_timers"}', values: '1x35'}
     alert_rule_test:
+      - {eval_time: 4m, alertname: HoldfastTimersTooShort, exp_alerts: []}
+      - {eval_time: 5m, alertname: HoldfastTimersTooShort, exp_alerts: [
+          {exp_labels: {severity: warning, instance: n3, kind: short_timers},
+           exp_annotations: {summary: 'The disk or the links of n3 are too slow for the election timeout. `holdfast health` shows which.'}}]}
       - {eval_time: 5m, alertname: HoldfastAlarm, exp_alerts: []}
       - {eval_time: 6m, alertname: HoldfastAlarm, exp_alerts: [
           {exp_labels: {severity: critical, instance: n1, kind: quota},

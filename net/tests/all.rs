@@ -50,6 +50,7 @@ mod prefixes;
 mod readiness;
 mod recovery;
 mod retries;
+mod short_timers;
 mod stale_access;
 mod states;
 mod strangers;

@@ -23,6 +23,8 @@ pub enum AlarmKind {
     Missing,
     /// The node keeps partition directories that the metadata does not account for.
     Quarantined,
+    /// The node's disk or links are too slow for the election timeouts.
+    ShortTimers,
     /// The node has found corrupt data since it started, even if it has repaired that.
     UnreliableDisk,
     /// A kind that only another build knows, or a check that has failed.
@@ -31,7 +33,7 @@ pub enum AlarmKind {
 
 impl AlarmKind {
     /// Every kind with its stable name.
-    pub const ALL: [(Self, &str); 11] = [
+    pub const ALL: [(Self, &str); 12] = [
         (Self::Rival, "rival"),
         (Self::DiskFull, "disk_full"),
         (Self::Corrupt, "corrupt"),
@@ -41,6 +43,7 @@ impl AlarmKind {
         (Self::Stranded, "stranded"),
         (Self::Missing, "missing"),
         (Self::Quarantined, "quarantined"),
+        (Self::ShortTimers, "short_timers"),
         (Self::UnreliableDisk, "unreliable_disk"),
         (Self::Other, "other"),
     ];

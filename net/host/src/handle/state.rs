@@ -43,6 +43,15 @@ pub struct Published {
     /// The peers that have recently made its entries durable. Empty unless it is the leader.
     #[doc(hidden)]
     pub keeping_up: Vec<MemberId>,
+    /// The fastest of its recent log writes, if all took longer than the shortest election timeout.
+    #[doc(hidden)]
+    pub slow_disk: Option<Micros>,
+    /// When its last log write completed.
+    #[doc(hidden)]
+    pub written_at: Micros,
+    /// Like `slow_disk`, for the round trips to each voter. Empty unless it is the leader.
+    #[doc(hidden)]
+    pub slow_links: Vec<(MemberId, Micros)>,
     /// Its configuration is committed and not joint.
     pub(crate) is_settled: bool,
 }
@@ -59,6 +68,9 @@ impl Published {
             leads_since: None,
             write_stalled: false,
             keeping_up: Vec::new(),
+            slow_disk: None,
+            written_at: 0,
+            slow_links: Vec::new(),
             is_settled: false,
         }
     }

@@ -448,6 +448,11 @@ impl<M: StateMachine> Runner<M> {
         self.handle.state.update(|p| {
             p.write_stalled = core.write_stalled();
             p.keeping_up = core.keeping_up(self.now);
+            p.slow_disk = core.slow_disk();
+            if p.replica.as_ref().is_some_and(|before| before.durable != status.durable) {
+                p.written_at = self.now;
+            }
+            p.slow_links = core.slow_links();
             p.is_settled =
                 status.membership.outgoing.is_empty() && core.membership().0 <= status.commit;
             (p.caught_up, p.leads_since, p.replica) =

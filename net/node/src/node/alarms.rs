@@ -23,6 +23,7 @@ impl Node {
             (AlarmKind::Quota, usage.as_ref().and_then(quota)),
             (AlarmKind::Missing, directories("missing", &partitions.missing)),
             (AlarmKind::Quarantined, directories("quarantined", &partitions.quarantined)),
+            (AlarmKind::ShortTimers, self.short_timers()),
             (AlarmKind::UnreliableDisk, self.metrics().corruption().map(unreliable_disk)),
         ];
         let node = &self.config.name;

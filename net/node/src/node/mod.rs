@@ -31,6 +31,7 @@ pub mod store;
 pub mod streams;
 #[doc(hidden)]
 pub mod survey;
+mod timers;
 pub(crate) mod worker;
 
 pub use error::NodeError;

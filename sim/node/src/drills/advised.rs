@@ -139,7 +139,8 @@ impl Advised<'_> {
                 }
                 sleep(quota::MEASURED_WITHIN).await;
             }
-            AlarmKind::UnreliableDisk => self.world.stop(machine),
+            // Other timers would need a restart too.
+            AlarmKind::UnreliableDisk | AlarmKind::ShortTimers => self.world.stop(machine),
             // The rival has been stopped, and the alarm ends automatically.
             _ => {}
         }
