@@ -1,70 +1,89 @@
-//! Connection attempts to one peer.
+//! Attempts at one step of opening a connection, which is either connecting or the handshake.
 //!
-//! A new attempt starts after [`PeerTimeouts::connect`](super::pace::PeerTimeouts::connect), so that a network that has recovered is
-//! noticed quickly. The oldest attempt keeps running beside the new ones. Otherwise a peer whose round trip takes longer
-//! than that could never be reached.
+//! A new attempt starts after a short timeout, so that a network that has recovered is noticed quickly. A few earlier
+//! attempts keep running beside the new ones. Otherwise a peer whose link is slower than that timeout could never be
+//! reached.
 
-use super::socket;
+use super::dial::timed_out;
+use super::fault::PeerFault;
 use crate::clock;
-use holdfast_env::{Elapsed, Pending, timeout};
-use holdfast_socket::transport::Transport;
-use std::io;
+use holdfast_env::timeout;
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// An attempt is abandoned after this duration, which equals the listener's handshake timeout.
-const ATTEMPT_MAX_AGE: Duration = Duration::from_secs(3);
+/// For each address, one earlier attempt is kept up to each of these ages. The longest limits how slow a link can be.
+/// The shorter ones end the wait after an outage, when the kernel retransmits only rarely for the oldest attempt.
+const MAX_AGES: [Duration; 3] =
+    [Duration::from_secs(60), Duration::from_secs(12), Duration::from_secs(3)];
 
-struct Attempt {
+type Step<'a, T> = Pin<Box<dyn Future<Output = Result<T, PeerFault>> + Send + 'a>>;
+
+struct Attempt<'a, T> {
     address: SocketAddr,
     started: Instant,
-    socket: Pending<io::Result<Transport>>,
+    max_age: Duration,
+    step: Step<'a, T>,
 }
 
-/// The attempts that have outlasted their timeouts, at most one for each address.
-#[derive(Default)]
-pub(super) struct Attempts(Mutex<Vec<Attempt>>);
+/// The attempts that have outlasted their timeouts.
+pub(super) struct Attempts<'a, T>(Vec<Attempt<'a, T>>);
 
-impl Attempts {
-    fn lock(&self) -> MutexGuard<'_, Vec<Attempt>> {
-        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        attempts.retain(|attempt| clock::since(attempt.started) < ATTEMPT_MAX_AGE);
-        attempts
+impl<'a, T> Attempts<'a, T> {
+    pub(super) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    /// Abandons the attempts at an address.
+    pub(super) fn abandon(&mut self, address: SocketAddr) {
+        self.0.retain(|attempt| attempt.address != address);
     }
 
     /// Starts an attempt, and waits `within` for it or for an earlier one.
-    pub(super) async fn connect(
-        &self,
+    pub(super) async fn run(
+        &mut self,
         address: SocketAddr,
         within: Duration,
-    ) -> Result<io::Result<Transport>, Elapsed> {
-        let mut earlier = self.lock().extract_if(.., |attempt| attempt.address == address).next();
-        let mut new = Attempt {
-            address,
-            started: clock::instant(),
-            socket: Box::pin(socket::connect(address)),
-        };
-        let first = async {
-            if let Some(attempt) = &mut earlier {
-                tokio::select! {
-                    biased;
-                    result = &mut new.socket => return result,
-                    // A failure of the earlier attempt may be outdated, so it is ignored.
-                    result = &mut attempt.socket => if result.is_ok() { return result },
-                }
-                earlier = None;
-            }
-            (&mut new.socket).await
-        };
-        let result = timeout(within, first).await;
-        if result.is_err() {
-            // The other lane may have left an attempt meanwhile.
-            let mut attempts = self.lock();
-            let others = attempts.extract_if(.., |attempt| attempt.address == address);
-            let oldest = others.chain(earlier).chain([new]).min_by_key(|attempt| attempt.started);
-            attempts.extend(oldest);
+        mut step: Step<'a, T>,
+    ) -> Result<T, PeerFault> {
+        self.0.retain(|attempt| clock::since(attempt.started) < attempt.max_age);
+        let started = clock::instant();
+        let first = poll_fn(|cx| match step.as_mut().poll(cx) {
+            Poll::Pending => self.poll_earlier(address, cx),
+            ready => ready,
+        });
+        if let Ok(result) = timeout(within, first).await {
+            self.abandon(address);
+            return result;
         }
-        result
+        let is_free =
+            |age: &Duration| self.0.iter().all(|it| (it.address, it.max_age) != (address, *age));
+        if let Some(max_age) = MAX_AGES.into_iter().find(is_free) {
+            self.0.push(Attempt { address, started, max_age, step });
+        }
+        Err(timed_out(within))
+    }
+
+    fn poll_earlier(
+        &mut self,
+        address: SocketAddr,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<T, PeerFault>> {
+        let mut first = Poll::Pending;
+        self.0.retain_mut(|attempt| {
+            if attempt.address != address || first.is_ready() {
+                return true;
+            }
+            match attempt.step.as_mut().poll(cx) {
+                Poll::Pending => return true,
+                // A network failure of an earlier attempt may be outdated, so it is ignored.
+                Poll::Ready(Err(fault)) if fault.reason().is_none() => {}
+                ready => first = ready,
+            }
+            false
+        });
+        first
     }
 }

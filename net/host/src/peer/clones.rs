@@ -11,8 +11,9 @@
 //! process responds at its last address. A member that merely restarted or moved waits for at most
 //! one connection attempt.
 
+use super::Shared;
+use super::open::{DialTarget, Opener};
 use super::session::{Admission, HandshakeResult};
-use super::{Shared, dial};
 use holdfast_consensus::MemberId;
 use holdfast_consensus::handshake::{Hello, HelloRefusal};
 use holdfast_consensus::message::SendLane;
@@ -139,8 +140,8 @@ impl Shared {
         let peer = self.peer(&first)?;
         let address = peer.addresses().last_known().cloned()?;
         // The probe must finish within the candidate's handshake timeout.
-        let probe =
-            dial::open(self, &peer, dial::DialTarget { address: &address, at }, SendLane::Urgent);
+        let mut opener = Opener::new(self, &peer, SendLane::Urgent);
+        let probe = opener.open(DialTarget { address: &address, at });
         let (_, _, response) = timeout(self.setup.pace.handshake / 2, probe).await.ok()?.ok()?;
         Process::of(&response.peer, &response.introduction)
             .is_clone_of(&candidate)
@@ -151,9 +152,9 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{Listener, PeerAddress, Peers, Setup, samples};
+    use crate::peer::PeerAddress;
+    use crate::peer::samples::{self, transport};
     use holdfast_sim_node::testbed::Testbed;
-    use std::sync::Arc;
     use std::time::Duration;
 
     const PATIENCE: Duration = Duration::from_secs(60);
@@ -167,16 +168,6 @@ mod tests {
         assert!(of(1, 5).is_clone_of(&of(1, 6)) && of(1, 0).is_clone_of(&of(2, 0)));
         assert!(!of(1, 5).is_clone_of(&of(1, 5)) && !of(1, 0).is_clone_of(&of(1, 0)));
         assert!(!of(1, 5).is_clone_of(&of(1, 0)), "one connection of it may speak protocol 1");
-    }
-
-    async fn transport(name: &str, member: u64, dials: Vec<PeerAddress>) -> (Peers, String) {
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
-        let me = samples::hello(name, member, 7);
-        let setup = Setup { listed: dials, ..Setup::default() };
-        let peers = Peers::new(me, setup, Arc::default(), Arc::new(|_| {}));
-        peers.start_on(listener);
-        (peers, address)
     }
 
     #[test]
@@ -193,13 +184,11 @@ mod tests {
             };
             timeout(PATIENCE, connected).await.expect("the member connects");
             let peer = n1.shared.peer("n2").expect("it is dialled");
-            let rejected =
-                dial::open_unless_clone(&n1.shared, &peer, &second, SendLane::Bulk).await.err();
+            let mut opener = Opener::new(&n1.shared, &peer, SendLane::Bulk);
+            let rejected = opener.open_unless_clone(&second).await.err();
             let why = rejected.expect("it is refused").to_string();
             assert!(why.contains("n2 runs already"), "{why}");
-            assert!(
-                dial::open_unless_clone(&n1.shared, &peer, &first, SendLane::Bulk).await.is_ok()
-            );
+            assert!(opener.open_unless_clone(&first).await.is_ok());
         });
     }
 }

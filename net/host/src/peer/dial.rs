@@ -1,30 +1,23 @@
 //! Outgoing connections: one task per peer and lane, for the life of the node.
-//!
-//! A peer is dialled with the newest protocol version that it is known to support. That starts as
-//! our newest version and drops if the peer reports an older one. It rises again when the peer
-//! dials us with a newer version, which shows that it was upgraded.
 
-use super::clones::Process;
 use super::fault::PeerFault;
+use super::open::Opener;
 use super::remote::Peer;
-use super::session::{self, Admission, HandshakeResult};
-use super::socket::{self, WRITE_TIMEOUT};
+use super::session::{Admission, HandshakeResult};
+use super::socket::write_timeout;
 use super::{PeerEvent, Shared, has_cluster};
 use crate::clock;
 use crate::metrics::labels::Dropped;
 use bytes::{BufMut, BytesMut};
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::comparison::DigestReport;
-use holdfast_consensus::handshake::{Hello, speaks};
+use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::wire::{Frame, FrameKind, put_frame};
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_env as env;
 use holdfast_env::timeout;
-use holdfast_env::{Connection, Reader, Writer};
-use holdfast_socket::address::HostPort;
-use holdfast_socket::transport::Transport;
-use std::net::SocketAddr;
+use holdfast_env::{Reader, Writer};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -47,23 +40,18 @@ enum ConnectionEnd {
     Waited,
 }
 
-/// Where a peer is dialled.
-#[derive(Copy, Clone)]
-pub(super) struct DialTarget<'a> {
-    /// HOST:PORT.
-    pub(super) address: &'a str,
-    /// The resolved address to use, or `None` to resolve `address` now.
-    pub(super) at: Option<SocketAddr>,
-}
-
 /// Keeps a connection open while the peer is wanted, and reconnects with exponential backoff.
 pub(super) async fn dial_loop(shared: Arc<Shared>, peer: Arc<Peer>, lane: SendLane) {
     let mut backoff = MIN_BACKOFF;
     let mut lost: Option<MemberId> = None;
     let mut generation = shared.generation.subscribe();
     let mut wanted = peer.wanted.subscribe();
+    let mut opener = Opener::new(&shared, &peer, lane);
     loop {
         generation.mark_unchanged();
+        if !*wanted.borrow() {
+            opener.abandon_attempts();
+        }
         if wanted.wait_for(|wanted| *wanted).await.is_err() {
             return;
         }
@@ -76,7 +64,9 @@ pub(super) async fn dial_loop(shared: Arc<Shared>, peer: Arc<Peer>, lane: SendLa
         }
         let address = peer.addresses().next();
         let end = match &address {
-            Some(address) => connection(&shared, &peer, address, lane, &mut generation).await,
+            Some(address) => {
+                connection(&shared, &peer, &mut opener, address, lane, &mut generation).await
+            }
             None => ConnectionEnd::Failed(PeerFault::NoAddress),
         };
         let unsent = peer.outbox(lane).set_up(false);
@@ -128,29 +118,6 @@ fn max_backoff(shared: &Shared, fault: &PeerFault) -> Duration {
     if unreachable && !fault.is_refused() { shared.setup.pace.retry } else { MAX_BACKOFF }
 }
 
-/// Connects to one of the addresses that the target resolves to. Each has its own timeout, so a
-/// dead address cannot use up the time of the others.
-async fn connect(
-    shared: &Shared,
-    peer: &Peer,
-    target: DialTarget<'_>,
-) -> Result<(Transport, SocketAddr), PeerFault> {
-    let within = shared.setup.pace.connect;
-    let mut fault = PeerFault::NoAddress;
-    let addresses = match target.at {
-        Some(at) => vec![at],
-        None => peer.resolver.resolve(target.address, within).await?,
-    };
-    for address in addresses {
-        match peer.attempts.connect(address, within).await {
-            Ok(Ok(stream)) => return Ok((stream, address)),
-            Ok(Err(e)) => fault = e.into(),
-            Err(_) => fault = timed_out(within),
-        }
-    }
-    Err(fault)
-}
-
 pub(super) fn timed_out(after: Duration) -> PeerFault {
     PeerFault::Timeout(millis(after))
 }
@@ -159,120 +126,20 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Connects and runs the handshake, in the newest protocol version that both sides support.
-pub(super) async fn open(
-    shared: &Shared,
-    peer: &Peer,
-    target: DialTarget<'_>,
-    lane: SendLane,
-) -> Result<(Connection, SocketAddr, HandshakeResult), PeerFault> {
-    loop {
-        let mut local_hello = shared.local_hello();
-        local_hello.me.protocol = peer.protocol();
-        let protocol = local_hello.me.protocol;
-        let (stream, source) = connect(shared, peer, target).await?;
-        let exchange = async {
-            let mut stream = start_tls(shared, peer, target, stream).await?;
-            let handshake = session::dialer(&mut stream, local_hello, lane.into()).await;
-            handshake
-                .map(|handshake| (stream, handshake))
-                .map_err(|fault| explain_tls_error(shared, fault))
-        };
-        let within = shared.setup.pace.handshake;
-        let (stream, handshake) = match timeout(within, exchange).await {
-            Ok(Ok(handshake)) => handshake,
-            // Each retry uses an older version, so the loop terminates.
-            Ok(Err(PeerFault::Protocol { theirs })) if theirs < protocol && speaks(theirs) => {
-                peer.protocol.send_replace(theirs);
-                continue;
-            }
-            Ok(Err(fault)) => return Err(fault),
-            Err(_) => return Err(timed_out(within)),
-        };
-        if handshake.peer.name == peer.name {
-            return match shared.reject_replaced(&handshake) {
-                None => Ok((stream, source, handshake)),
-                Some(refusal) => Err(PeerFault::Refused(refusal)),
-            };
-        }
-        return Err(PeerFault::WrongName {
-            address: target.address.to_owned(),
-            found: handshake.peer.name,
-            wanted: peer.name.clone(),
-        });
-    }
-}
-
-/// Like [`open`], but rejects a clone of a connected member. Connections that carry messages must
-/// be opened this way.
-pub(super) async fn open_unless_clone(
-    shared: &Shared,
-    peer: &Peer,
-    address: &str,
-    lane: SendLane,
-) -> Result<(Connection, SocketAddr, HandshakeResult), PeerFault> {
-    let (stream, source, handshake) =
-        open(shared, peer, DialTarget { address, at: None }, lane).await?;
-    if handshake.admission == Admission::Admitted
-        && let Some(refusal) = shared
-            .reject_clone(Process::of(&handshake.peer, &handshake.introduction), Some(source))
-            .await
-    {
-        return Err(PeerFault::Refused(refusal));
-    }
-    Ok((stream, source, handshake))
-}
-
-/// Starts TLS if it is configured. Falls back to plaintext for a peer without TLS, if allowed.
-async fn start_tls(
-    shared: &Shared,
-    peer: &Peer,
-    target: DialTarget<'_>,
-    stream: Transport,
-) -> Result<Connection, PeerFault> {
-    let security = shared.setup.security.as_ref().filter(|security| security.covers_peers());
-    let Some(security) = security else { return Ok(socket::connection(stream)) };
-    let host =
-        HostPort::parse(target.address).map_or_else(|_| target.address.to_owned(), |at| at.host);
-    let subject = format!("{} (TLS)", peer.name);
-    match security.dial_peer(&host, &peer.name, stream.into_tcp()?).await {
-        Ok(stream) => {
-            shared.log_limiter.clear(&subject);
-            Ok(socket::connection(Transport::Real(stream)))
-        }
-        Err(e) if security.may_be_plain(&e) => {
-            let (stream, _) = connect(shared, peer, target).await?;
-            let text = format!("peer {} speaks no TLS yet: using plaintext", peer.name);
-            if shared.log_limiter.is_news(&subject, &text) {
-                tracing::warn!(peer = %peer.name, "{text}");
-            }
-            Ok(socket::connection(stream))
-        }
-        Err(e) => Err(e.into()),
-    }
-}
-
-/// Explains a TLS error. A listener's rejection of our certificate arrives only after the TLS
-/// handshake.
-fn explain_tls_error(shared: &Shared, fault: PeerFault) -> PeerFault {
-    match (fault, &shared.setup.security) {
-        (PeerFault::Io(e), Some(security)) => security.explain_dial(e).into(),
-        (fault, _) => fault,
-    }
-}
-
 async fn connection(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
+    opener: &mut Opener<'_>,
     address: &str,
     lane: SendLane,
     generation: &mut watch::Receiver<u64>,
 ) -> ConnectionEnd {
     let started = clock::instant();
-    let (stream, source, handshake) = match open_unless_clone(shared, peer, address, lane).await {
+    let (stream, source, handshake) = match opener.open_unless_clone(address).await {
         Ok(opened) => opened,
         Err(fault) => return ConnectionEnd::Failed(fault),
     };
+    opener.abandon_attempts();
     let hello = &handshake.peer;
     if peer.on_connected(address) {
         // Other peers may still be dialling the old address.
@@ -305,7 +172,8 @@ async fn connection(
             peer.group_queues(lane).set_up(handshake.introduction.understands.knows_groups());
             tracing::debug!(peer = %hello.name, ?lane, "connected");
             let since = clock::instant();
-            let limit = shared.setup.pace.response_limit(clock::since(started));
+            let limit =
+                shared.setup.pace.response_limit(clock::since(started), handshake.round_trip);
             tokio::select! {
                 biased;
                 () = closed(reading) => {}
@@ -434,7 +302,8 @@ async fn write_loop(
             // A large write takes any time on a slow link. The kernel ends a connection that delivers nothing.
             SendLane::Bulk => written.await?,
             SendLane::Urgent => {
-                timeout(WRITE_TIMEOUT, written).await.map_err(|_| timed_out(WRITE_TIMEOUT))??
+                let within = write_timeout(handshake.round_trip);
+                timeout(within, written).await.map_err(|_| timed_out(within))??
             }
         }
     }

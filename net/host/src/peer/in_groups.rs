@@ -6,8 +6,8 @@
 //! keeps its boot number, and its earlier messages are compared with its state at the second
 //! opening.
 
-use super::dial::{self, DialTarget};
 use super::groups::LocalMember;
+use super::open::{DialTarget, Opener};
 use super::remote::Peer;
 use super::{Peers, Shared};
 use holdfast_consensus::message::{Message, SendLane};
@@ -108,14 +108,13 @@ impl GroupRecords {
 /// Fetches a peer's current records with a new handshake. The hellos of its open connections may be
 /// too old.
 async fn fetch_records(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRecord)> {
+    let mut opener = Opener::new(&shared, &peer, SendLane::Urgent);
     loop {
         let next = peer.addresses().next();
         if let Some(address) = next {
             let target = DialTarget { address: &address, at: None };
             // The dial loop already logs connection errors.
-            if let Ok((_, _, handshake)) =
-                dial::open(&shared, &peer, target, SendLane::Urgent).await
-            {
+            if let Ok((_, _, handshake)) = opener.open(target).await {
                 // Our hello may have replaced the peer's records about us, so it sends them only
                 // once. Process them now.
                 drop(shared.on_connect(&handshake));

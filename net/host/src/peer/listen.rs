@@ -25,21 +25,44 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The maximum number of concurrent handshakes. It bounds the memory that unauthenticated
-/// connections can use.
+/// The maximum number of new handshakes, and that of slow ones. It bounds the memory that
+/// unauthenticated connections can use.
 const HANDSHAKES_MAX: usize = 64;
-/// The time in which an incoming connection must complete its handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time a handshake counts as slow, and makes room for a new one.
+const SLOW_AFTER: Duration = Duration::from_secs(3);
+/// The time in which a slow handshake must complete.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Read buffer of a connection in bytes.
 const READ_BUFFER: usize = 64 << 10;
+
+/// The right of an unauthenticated connection to stay open.
+struct Place {
+    among_new: OwnedSemaphorePermit,
+    slow: Arc<Semaphore>,
+}
+
+impl Place {
+    /// Runs a handshake. Nothing is known about its link yet, so it may be slow while there is room for that.
+    async fn hold<T>(self, handshake: impl Future<Output = T>) -> Result<T, PeerFault> {
+        let mut handshake = std::pin::pin!(handshake);
+        if let Ok(result) = timeout(SLOW_AFTER, &mut handshake).await {
+            return Ok(result);
+        }
+        let _among_slow = self.slow.try_acquire().map_err(|_| timed_out(SLOW_AFTER))?;
+        drop(self.among_new);
+        let left = HANDSHAKE_TIMEOUT - SLOW_AFTER;
+        timeout(left, handshake).await.map_err(|_| timed_out(HANDSHAKE_TIMEOUT))
+    }
+}
 
 /// Accepts connections until the transport stops receiving.
 pub(super) async fn accept_loop(shared: Arc<Shared>, listener: Listener) {
     const SUBJECT: &str = "the peer listener";
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let new = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let slow = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let mut receiving_stopped = shared.receiving_stopped.subscribe();
     loop {
-        let Ok(permit) = Arc::clone(&handshakes).acquire_owned().await else { return };
+        let Ok(among_new) = Arc::clone(&new).acquire_owned().await else { return };
         let accepted = tokio::select! {
             biased;
             _ = receiving_stopped.wait_for(|receiving_stopped| *receiving_stopped) => return,
@@ -47,7 +70,8 @@ pub(super) async fn accept_loop(shared: Arc<Shared>, listener: Listener) {
         };
         match accepted {
             Ok((stream, from)) => {
-                env::spawn(serve(Arc::clone(&shared), stream, from.ip(), permit));
+                let place = Place { among_new, slow: Arc::clone(&slow) };
+                env::spawn(serve(Arc::clone(&shared), stream, from.ip(), place));
             }
             Err(e) => {
                 // The error may be temporary, such as running out of file descriptors.
@@ -60,13 +84,13 @@ pub(super) async fn accept_loop(shared: Arc<Shared>, listener: Listener) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, stream: Transport, from: IpAddr, permit: OwnedSemaphorePermit) {
+async fn serve(shared: Arc<Shared>, stream: Transport, from: IpAddr, place: Place) {
     let mut subject = from.to_string();
     let mut receiving_stopped = shared.receiving_stopped.subscribe();
     let end = tokio::select! {
         biased;
         _ = receiving_stopped.wait_for(|receiving_stopped| *receiving_stopped) => return,
-        end = connection(&shared, stream, from, permit, &mut subject) => end,
+        end = connection(&shared, stream, from, place, &mut subject) => end,
     };
     if let Err(fault) = end
         && fault.reason().is_some()
@@ -79,19 +103,19 @@ async fn connection(
     shared: &Arc<Shared>,
     stream: Transport,
     from: IpAddr,
-    permit: OwnedSemaphorePermit,
+    place: Place,
     subject: &mut String,
 ) -> Result<(), PeerFault> {
-    let stream = socket::prepared(stream)?;
+    let stream = socket::accepted(stream)?;
     let mut generation = shared.generation.subscribe();
     let token = shared.setup.token.as_ref();
     let exchange = async {
-        let mut stream = socket::connection(match &shared.setup.security {
+        let mut stream = match &shared.setup.security {
             Some(security) => {
                 Transport::Real(security.accept_peer(stream.into_tcp()?, shared.front_end()).await?)
             }
             None => stream,
-        });
+        };
         let handshake = session::listener(
             &mut stream,
             token,
@@ -104,13 +128,12 @@ async fn connection(
             handshake.map_err(|it| explain_tls_mismatch(it, shared.front_end()))?,
         ))
     };
-    let handshake = timeout(HANDSHAKE_TIMEOUT, exchange).await;
-    let (mut stream, handshake) = handshake.map_err(|_| timed_out(HANDSHAKE_TIMEOUT))??;
-    drop(permit);
+    let (stream, handshake) = place.hold(exchange).await??;
+    let mut stream = socket::established(stream, handshake.round_trip)?;
     subject.clone_from(&handshake.peer.name);
     let mut link = shared.processes.link(&handshake, None);
     let presence = shared.on_connect(&handshake);
-    let HandshakeResult { me, peer: hello, introduction, admission, lane } = handshake;
+    let HandshakeResult { me, peer: hello, introduction, admission, lane, .. } = handshake;
     // A restored member looks for the nodes that it lists. An empty one may not list it in turn.
     let is_invited = me.cluster == ClusterId::default() && is_restored(&hello);
     // Dial a member back even if it is not listed, unless another member has replaced it.

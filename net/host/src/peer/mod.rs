@@ -20,6 +20,7 @@ mod in_groups;
 mod links;
 mod listen;
 mod members;
+mod open;
 pub mod pace;
 mod presence;
 mod probe;
@@ -30,6 +31,8 @@ mod resolve;
 #[cfg(test)]
 pub(crate) mod samples;
 mod session;
+#[cfg(test)]
+mod slow_link_tests;
 mod socket;
 mod table;
 

@@ -1,8 +1,14 @@
 //! Transport timeouts. They are derived from the election timeouts, which reflect the network's
 //! latency. A leader therefore emerges within two election timeouts after the network recovers, on
-//! both local and wide-area networks.
+//! both local and wide-area networks. On a link that is slower than those timeouts suggest, the
+//! limits grow with its measured round trip.
 
 use std::time::Duration;
+
+/// The most round trips that a handshake takes: three, and two for TLS 1.2.
+const HANDSHAKE_ROUND_TRIPS: u32 = 5;
+/// The round trips in which a connection without TLS opens.
+const OPENING_ROUND_TRIPS: u32 = 4;
 
 /// Deadlines of the connections to peers.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -12,7 +18,7 @@ pub struct PeerTimeouts {
     pub connect: Duration,
     /// The longest pause between two attempts to reach a host that does not answer.
     pub retry: Duration,
-    /// The handshake timeout.
+    /// The time after which another handshake starts, on a fast link.
     pub handshake: Duration,
     /// A connection is closed if requests get no response for this long. After an outage, the
     /// kernel's retransmissions can be up to two minutes apart.
@@ -37,12 +43,18 @@ impl PeerTimeouts {
         }
     }
 
+    /// How long a handshake runs alone on a socket that took `connecting` to connect.
+    pub(super) fn handshake_limit(&self, connecting: Duration) -> Duration {
+        self.handshake + HANDSHAKE_ROUND_TRIPS * connecting
+    }
+
     /// How long a connection that took `opening` to open waits for a response.
     ///
     /// Responses arrive on the peer's own connection, which it may have to open first. Without time for that, two
-    /// distant members would close their connections by turns, and never have both open.
-    pub(super) fn response_limit(&self, opening: Duration) -> Duration {
-        self.silent + 2 * opening.min(self.silent)
+    /// distant members would close their connections by turns, and never have both open. A long `opening` may be due to
+    /// an outage or a pause of the peer, so only the `round_trip` counts without a limit.
+    pub(super) fn response_limit(&self, opening: Duration, round_trip: Duration) -> Duration {
+        self.silent + 2 * opening.min(self.silent).max(OPENING_ROUND_TRIPS * round_trip)
     }
 }
 
@@ -60,11 +72,12 @@ mod tests {
     #[test]
     fn response_limit_covers_the_reconnection_of_a_distant_peer() {
         let (pace, ms) = (PeerTimeouts::default(), Duration::from_millis);
-        // Opening takes three round trips, and the response a fourth.
-        for trip in [1, 80, 220, 400].map(ms) {
-            assert!(pace.response_limit(3 * trip) > pace.retry + 4 * trip, "{trip:?}");
+        // Opening takes four round trips, and the response a fifth.
+        for trip in [1, 80, 220, 400, 6_000].map(ms) {
+            assert!(pace.response_limit(4 * trip, trip) > pace.retry + 5 * trip, "{trip:?}");
         }
-        assert_eq!([1, 9_000].map(|it| pace.response_limit(ms(it))), [602, 1_800].map(ms));
+        let on_a_fast_link = |opening| pace.response_limit(ms(opening), Duration::ZERO);
+        assert_eq!([1, 9_000].map(on_a_fast_link), [602, 1_800].map(ms));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Exchanges handshakes with nodes that are not members, to find rival clusters.
 
 use super::address::Addresses;
-use super::dial::{self, DialTarget};
 use super::fault::PeerFault;
+use super::open::{DialTarget, Opener};
 use super::remote::Peer;
 use super::{PEERS_MAX, Peers, Shared};
 use crate::clock;
@@ -99,8 +99,9 @@ async fn probe_all(shared: Arc<Shared>, targets: Targets) {
 async fn probe(shared: Arc<Shared>, (name, address): (String, String)) {
     let peer = Peer::new(&name, Addresses::new(None, None));
     let target = DialTarget { address: &address, at: None };
+    let mut opener = Opener::new(&shared, &peer, SendLane::Urgent);
     for _ in 0..ATTEMPTS {
-        let opened = dial::open(&shared, &peer, target, SendLane::Urgent).await;
+        let opened = opener.open(target).await;
         if !matches!(opened, Err(PeerFault::Timeout(_))) {
             break;
         }

@@ -1,7 +1,6 @@
 //! The outgoing state for one peer: its addresses, queues and last connection error.
 
 use super::address::Addresses;
-use super::attempt::Attempts;
 use super::fault::PeerFault;
 use super::groups::GroupQueues;
 use super::queue::Outbox;
@@ -34,7 +33,6 @@ struct DialFailure {
 pub(super) struct Peer {
     pub(super) name: String,
     pub(super) resolver: Resolver,
-    pub(super) attempts: Attempts,
     addresses: Mutex<Addresses>,
     failure: Mutex<Option<DialFailure>>,
     urgent: Outbox,
@@ -59,7 +57,6 @@ impl Peer {
         Self {
             name: name.to_owned(),
             resolver: Resolver::default(),
-            attempts: Attempts::default(),
             addresses: Mutex::new(addresses),
             failure: Mutex::default(),
             urgent: Outbox::new(URGENT_BYTES),

@@ -9,8 +9,10 @@ use super::envelope::{Envelope, Verdict, WireLane};
 use super::fault::PeerFault;
 use super::frames::{read_envelope, write_envelope};
 use super::probe::Sightings;
+use crate::clock;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, NEWEST_PROTOCOL, admit, speaks};
 use holdfast_consensus::wire::{Introduction, decode_introduction, encode_introduction};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The state of a connection after a successful handshake.
@@ -35,6 +37,8 @@ pub(super) struct HandshakeResult {
     pub(super) admission: Admission,
     /// The connection's priority class.
     pub(super) lane: WireLane,
+    /// The shortest time that the peer took to respond to a step. A lost packet or a pause delays only some steps.
+    pub(super) round_trip: Duration,
 }
 
 /// This side's input to a handshake.
@@ -73,6 +77,19 @@ fn hello_envelope(
     Ok(Envelope::Hello { proof: prove(local_hello.token, side, nonces, &hello), hello, lane })
 }
 
+/// Sends a step and returns the response. Lowers `round_trip` to the time that this took.
+async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut S,
+    step: &Envelope,
+    round_trip: &mut Duration,
+) -> Result<Envelope, PeerFault> {
+    let sent = clock::instant();
+    write_envelope(stream, step).await?;
+    let response = read_envelope(stream).await?;
+    *round_trip = clock::since(sent).min(*round_trip);
+    Ok(response)
+}
+
 /// Runs the dialler's side, in the protocol version of its hello.
 pub(super) async fn dialer<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
@@ -81,23 +98,24 @@ pub(super) async fn dialer<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<HandshakeResult, PeerFault> {
     let (token, protocol) = (local_hello.token, local_hello.me.protocol);
     let nonce = fresh_nonce()?;
-    write_envelope(stream, &Envelope::Open { protocol, nonce }).await?;
-    let listener = match read_envelope(stream).await? {
+    let mut round_trip = Duration::MAX;
+    let open = Envelope::Open { protocol, nonce };
+    let listener = match exchange(stream, &open, &mut round_trip).await? {
         Envelope::Challenge { nonce } => nonce,
         other => return Err(fault_from(other, "a challenge")),
     };
     let nonces = Nonces { dialer: nonce, listener };
     let proof = prove(token, Side::Dialer, &nonces, b"");
-    write_envelope(stream, &Envelope::Prove { proof }).await?;
-    let (peer, introduction) = match read_envelope(stream).await? {
-        Envelope::Hello { proof, hello, .. } => {
-            if !verify(token, Side::Listener, &nonces, &hello, &proof) {
-                return Err(PeerFault::Unproved);
+    let (peer, introduction) =
+        match exchange(stream, &Envelope::Prove { proof }, &mut round_trip).await? {
+            Envelope::Hello { proof, hello, .. } => {
+                if !verify(token, Side::Listener, &nonces, &hello, &proof) {
+                    return Err(PeerFault::Unproved);
+                }
+                decode_introduction(protocol, &hello)?
             }
-            decode_introduction(protocol, &hello)?
-        }
-        other => return Err(fault_from(other, "a hello")),
-    };
+            other => return Err(fault_from(other, "a hello")),
+        };
     write_envelope(stream, &hello_envelope(&local_hello, Side::Dialer, &nonces, lane)?).await?;
     local_hello.meet(&peer, &introduction);
     let me = local_hello.me;
@@ -115,7 +133,7 @@ pub(super) async fn dialer<S: AsyncRead + AsyncWrite + Unpin>(
     if admission != theirs {
         return Err(PeerFault::Unexpected("the same verdict"));
     }
-    Ok(HandshakeResult { me, peer, introduction, admission, lane })
+    Ok(HandshakeResult { me, peer, introduction, admission, lane, round_trip })
 }
 
 fn fault_from(envelope: Envelope, wanted: &'static str) -> PeerFault {
@@ -149,9 +167,9 @@ pub(super) async fn listener<
         _ => return Err(PeerFault::Unexpected("an opening")),
     };
     let nonce = fresh_nonce()?;
-    write_envelope(stream, &Envelope::Challenge { nonce }).await?;
     let nonces = Nonces { dialer, listener: nonce };
-    match read_envelope(stream).await? {
+    let mut round_trip = Duration::MAX;
+    match exchange(stream, &Envelope::Challenge { nonce }, &mut round_trip).await? {
         Envelope::Prove { proof } if verify(token, Side::Dialer, &nonces, b"", &proof) => {}
         Envelope::Prove { .. } => return reject_token(stream).await,
         _ => return Err(PeerFault::Unexpected("a proof")),
@@ -159,8 +177,7 @@ pub(super) async fn listener<
     let mut local_hello = local_hello();
     local_hello.me.protocol = protocol;
     let mine = hello_envelope(&local_hello, Side::Listener, &nonces, WireLane::Urgent)?;
-    write_envelope(stream, &mine).await?;
-    let ((peer, introduction), lane) = match read_envelope(stream).await? {
+    let ((peer, introduction), lane) = match exchange(stream, &mine, &mut round_trip).await? {
         Envelope::Hello { proof, hello, lane } => {
             if !verify(token, Side::Dialer, &nonces, &hello, &proof) {
                 return reject_token(stream).await;
@@ -191,7 +208,7 @@ pub(super) async fn listener<
         Admission::Waiting => Verdict::Waiting,
     };
     write_envelope(stream, &Envelope::Verdict(verdict)).await?;
-    Ok(HandshakeResult { me, peer, introduction, admission, lane })
+    Ok(HandshakeResult { me, peer, introduction, admission, lane, round_trip })
 }
 
 async fn reject_token<S: AsyncRead + AsyncWrite + Unpin, T>(

@@ -24,6 +24,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use volumes::Volumes;
 
 /// The machine on which everything runs.
@@ -80,6 +81,18 @@ impl Testbed {
     pub fn run(test: impl Future<Output = ()>) {
         let _testbed = Self::start();
         block_on(Box::pin(test));
+    }
+
+    /// Adds this to the round trip of every connection from now on.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        let latency =
+            u64::try_from(round_trip.as_micros() / 2).expect("a test ends within an hour");
+        self.0.network.borrow_mut().set_extra_latency(MACHINE, latency);
+    }
+
+    /// Blocks all packets, or lets them pass again.
+    pub fn set_cut(&self, is_cut: bool) {
+        self.0.network.borrow_mut().set_cut((MACHINE, MACHINE), is_cut);
     }
 
     /// Covers the time of every poll and every byte on the network so far.
