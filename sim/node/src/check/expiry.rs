@@ -92,7 +92,7 @@ impl LogTime {
             self.able_at = now;
         }
         // A follower counts until its leader steps down.
-        let grace = SECOND.max(2 * world.setup.election() + SECOND / 4) + truth.slack;
+        let grace = SECOND.max(2 * group.election(world) + SECOND / 4) + truth.slack;
         let drift = (now - previous).div_ceil(SECOND / DRIFT_MAX);
         if now <= self.able_at + grace {
             self.now.most += now - previous + drift;

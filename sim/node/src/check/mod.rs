@@ -18,6 +18,7 @@ mod records;
 pub(crate) mod rights;
 mod status;
 pub(crate) mod steps;
+mod timeouts;
 pub(crate) mod writes;
 
 /// Fails a check with this evidence unless the condition holds.

@@ -3,6 +3,7 @@
 //! It is derived from the state of the machines and links, so it also covers drills. After a fault, and during an
 //! election, a node is in neither state, and no rule applies to it.
 
+use super::timeouts::Timeout;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, ProcessId, SECOND, World};
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Term};
@@ -67,6 +68,7 @@ pub(crate) struct Replica {
     pub(crate) id: Option<MemberId>,
     pub(crate) term: Term,
     pub(crate) elected_at: Option<Micros>,
+    pub(super) timeout: Timeout,
     /// When it last was the leader.
     pub(crate) leads_at: Micros,
     is_member: bool,
@@ -100,6 +102,12 @@ impl Group {
     pub(crate) fn leader(&self) -> Option<usize> {
         let term = self.replicas.iter().map(|it| it.term).max()?;
         self.replicas.iter().position(|it| it.term == term && it.elected_at.is_some())
+    }
+
+    /// The longest election timeout that any of its members may have.
+    pub(super) fn election(&self, world: &World) -> Micros {
+        let timeouts = self.replicas.iter().map(|it| it.timeout.longest(world.setup.timing));
+        timeouts.max().expect("a run has machines")
     }
 
     pub(super) fn machine_of(&self, member: MemberId) -> Option<usize> {
@@ -185,6 +193,7 @@ impl Truth {
                 let replica = &mut group.replicas[machine.number];
                 (replica.id, replica.term, replica.elected_at) =
                     (replica.id.filter(|_| !is_wiped), Term(0), None);
+                replica.timeout = Timeout::default();
             }
             if is_new || is_resumed || !world.is_running(machine) || machine.is_stopping() {
                 host.absent_at = now;
@@ -208,6 +217,9 @@ impl Truth {
             let committed = log.members();
             let due = recovered + service_time(world) + 2 * world.setup.election() + backoff;
             let latest = self.sample_members(group, &published, &committed, due);
+            for replica in &mut self.groups[group].replicas {
+                replica.timeout.observe(replica.term, now, world.setup.timing);
+            }
             self.sample_quorums(group, &latest, &committed);
             self.sample_contact(group, &latest, has_backlog);
         }
@@ -236,12 +248,12 @@ impl Truth {
                 let has_power = [from, to].iter().all(|it| world.machines[*it].has_power.get());
                 if from != to && !(has_power && network.is_open(from, to)) {
                     path.sound_from = recovered + RECONNECT;
-                } else if from != to
-                    && (link.extra_latency > 0 || now <= link.reset_at + 3 * SAMPLE_EVERY)
+                } else if from != to && (link.extra_latency > 0 || now <= link.reset_at + 3 * SAMPLE_EVERY)
                 {
                     path.sound_from = path.sound_from.max(recovered + self.slack);
                 }
-                let flight = link.extra_latency + 2 * world.setup.network_latency;
+                let flight =
+                    link.extra_latency + 2 * world.setup.network_latency;
                 self.slack = self.slack.max(
                     4 * flight + world.setup.timing.heartbeat_ms * MILLISECOND + 4 * SAMPLE_EVERY,
                 );

@@ -24,14 +24,14 @@ pub(super) fn on_start(
     let is_known =
         new.members().iter().all(|it| all.machine_of(*it).is_some() || !new.is_voter(*it));
     ensure!(
-        !is_known || all.has_quorum(new, |it| !is_down(it, now, world.setup.election())),
+        !is_known || all.has_quorum(new, |it| !is_down(it, now, all.election(world))),
         "starts a change whose quorum is down"
     );
     for member in new.voters.iter().filter(|it| !old.voters.contains(it)) {
         let name = new.name_of(*member);
         ensure!(old.learners.contains(member), "promotes {name}, which is no learner");
         ensure!(
-            all.machine_of(*member).is_none_or(|it| !is_down(it, now, 2 * world.setup.election())),
+            all.machine_of(*member).is_none_or(|it| !is_down(it, now, 2 * all.election(world))),
             "promotes {name}, which is down"
         );
         if group == 0

@@ -66,6 +66,7 @@ pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
         }
         Event::Committed { through } => {
             let group = &mut world.truth.borrow_mut().groups[group];
+            group.replicas[machine.number].timeout.on_commit(through.term);
             if group.replicas[machine.number].elected_at.is_some() {
                 group.committed = group.committed.max(through);
             }
