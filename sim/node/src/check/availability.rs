@@ -70,17 +70,8 @@ pub(crate) fn on_error(request: &Request, sent: Micros, error: &Error) -> Result
     // The timeout applies to each step, and a step may start late: a new leader first waits for its members.
     let is_hasty = is_late && request.timeout_ms * MILLISECOND < service_time(world)
         || due < sent && (is_late || now - sent + 2 * MILLISECOND >= request.timeout_ms * 990);
-    // A forwarded write that a connection has lost is not sent to the same leader again.
-    let mut leaders = truth.groups.iter().filter_map(|it| it.leader());
-    // Peers also close their connections to a paused node, and need a moment to dial it again.
-    let was_absent = |it: usize| truth.hosts[it].absent_at + service_time(world) > sent;
-    let is_dropped = error.is_in_doubt()
-        && leaders.any(|it| {
-            truth.paths[machine][it].sound_from > sent
-                || it != machine && (was_absent(machine) || was_absent(it))
-        });
     // A call that waits in its replica is served soon after the quorum is back. Any other may have failed earlier.
-    let since = if error.message.starts_with(&deadline) && !is_dropped { due } else { sent };
+    let since = if error.message.starts_with(&deadline) { due } else { sent };
     // Only some errors of the streams group name it.
     let has_streams =
         world.machines[machine].node().is_some_and(|it| it.streams().number().is_some());
