@@ -13,6 +13,7 @@
 //! | `focus` | the features on which a seed spends its calls |
 //! | `setup`, `plan` | the settings of a seed, and the one thing that it does besides its workload |
 //! | `nemesis`, `waits` | faults at random times, on events, and inside operations |
+//! | `lasting` | slow disks and bad links, under which the cluster must keep writing |
 //! | `storage` | small disks, disk errors, corruption and its remedies |
 //! | `drills` | the plans that the operator carries out |
 //! | `testbed` | the same executor and network under the control of an ordinary test |
@@ -26,6 +27,7 @@ mod clients;
 mod drills;
 mod embedded;
 mod focus;
+mod lasting;
 mod marks;
 mod nemesis;
 mod plan;

@@ -23,7 +23,7 @@ pub(crate) struct Plan {
 }
 
 /// One plan for each turn. Their number is prime, so every plan meets every pair of features.
-const TURNS: [(&str, Stage); 37] = [
+const TURNS: [(&str, Stage); 41] = [
     ("none", Stage::Never),
     ("false-alarm", Stage::UnderLoad),
     ("import", Stage::Disaster),
@@ -53,7 +53,7 @@ const TURNS: [(&str, Stage); 37] = [
     ("unfit-newcomer", Stage::UnderLoad),
     ("recover", Stage::Disaster),
     ("rival", Stage::Idle),
-    ("embedded", Stage::Never),
+    ("slowness", Stage::Idle),
     ("wiped-founder", Stage::UnderLoad),
     ("limits", Stage::Idle),
     ("outage", Stage::UnderLoad),
@@ -61,6 +61,10 @@ const TURNS: [(&str, Stage); 37] = [
     ("distance", Stage::Never),
     ("replaced-by-a-rule", Stage::Idle),
     ("lost-node", Stage::Idle),
+    ("slowness", Stage::Idle),
+    ("slowness", Stage::Idle),
+    ("embedded", Stage::Never),
+    ("slowness", Stage::Idle),
 ];
 
 impl Plan {

@@ -12,11 +12,13 @@ use holdfast_host::config::Timing;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
 /// A multiple of every period up to 16, of the number of pairs of features, and of the number of plans.
-const TURNS: u64 = 720_720 * 37;
+const TURNS: u64 = 720_720 * 41;
 /// The time for the bootstrap and for creating users and data.
 const PREPARATION: Micros = 1_500 * MILLISECOND;
 /// The additional time for filling a quota.
 const FILLING: Micros = 3 * SECOND;
+/// No run has this many entries.
+const RARE_SNAPSHOTS: u64 = 8192;
 const LAGS: &[(&str, u64)] =
     &[("none", 10), ("apply", 4), ("apply-streams", 2), ("persist", 2), ("blocking", 1)];
 
@@ -106,7 +108,7 @@ impl Setup {
         let disks = Disks::draw(choices, plan, nodes);
         let (stretch, duration) = length(choices, plan, disks);
         let filling = FILLING * disks.percent / 100;
-        let is_large = choices.chance("large", if disks.are_small() { 0 } else { 150 });
+        let is_large = has_large_requests(choices, plan, disks);
         let used = used(choices, plan, disks, &focus);
         let (snapshot_entries, kept_entries, snapshot_policy) = snapshots(choices, plan);
         let distances: &[_] = if plan.is("distance") { &[40_000, 110_000, 110_000] } else { &[0] };
@@ -249,8 +251,21 @@ fn nodes(choices: &mut Choices, plan: Plan) -> usize {
     usize::try_from(choices.choose("nodes", (1, 5), sizes)).expect("it is at most five")
 }
 
+fn has_large_requests(choices: &mut Choices, plan: Plan, disks: Disks) -> bool {
+    let needs_small_state = disks.are_small() || plan.is("slowness");
+    choices.chance("large", if needs_small_state { 0 } else { 150 })
+}
+
 /// Returns the entries between two snapshots, those that are kept after one, and the policy.
 fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
+    // The bound on progress has no term for the size of the state, which a snapshot would send over a slow link.
+    if plan.is("slowness") {
+        return (
+            RARE_SNAPSHOTS,
+            RARE_SNAPSHOTS,
+            SnapshotPolicy::for_counts(RARE_SNAPSHOTS, RARE_SNAPSHOTS),
+        );
+    }
     let entries: &[_] =
         if plan.is("embedded") { &[8, 8, 25, 8192] } else { &[8192, 8192, 12, 30, 100] };
     let entries = choices.choose("snapshot-entries", (5, 8192), entries);

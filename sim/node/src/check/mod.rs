@@ -11,6 +11,7 @@ pub(crate) mod intents;
 pub(crate) mod ledger;
 pub(crate) mod membership;
 pub(crate) mod placement;
+pub(crate) mod progress;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 mod reconfiguration;

@@ -110,7 +110,7 @@ impl Group {
         timeouts.max().expect("a run has machines")
     }
 
-    pub(super) fn machine_of(&self, member: MemberId) -> Option<usize> {
+    pub(crate) fn machine_of(&self, member: MemberId) -> Option<usize> {
         self.replicas.iter().position(|it| it.id == Some(member))
     }
 
@@ -248,12 +248,12 @@ impl Truth {
                 let has_power = [from, to].iter().all(|it| world.machines[*it].has_power.get());
                 if from != to && !(has_power && network.is_open(from, to)) {
                     path.sound_from = recovered + RECONNECT;
-                } else if from != to && (link.extra_latency > 0 || now <= link.reset_at + 3 * SAMPLE_EVERY)
+                } else if from != to && (link.is_slow() || now <= link.reset_at + 3 * SAMPLE_EVERY)
                 {
                     path.sound_from = path.sound_from.max(recovered + self.slack);
                 }
                 let flight =
-                    link.extra_latency + 2 * world.setup.network_latency;
+                    link.extra_latency + link.longest_queue + 2 * world.setup.network_latency;
                 self.slack = self.slack.max(
                     4 * flight + world.setup.timing.heartbeat_ms * MILLISECOND + 4 * SAMPLE_EVERY,
                 );

@@ -7,6 +7,7 @@ mod incidents;
 mod records;
 mod rivals;
 mod rollback;
+mod slowness;
 mod survivor;
 
 use crate::check::finish::{self, WITHIN, eventually};
@@ -109,6 +110,7 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         "rival" => return world.check("identity", rivals::run(&drill).await),
         "rollback" | "rollback-of-streams" => return rollback::run(&drill).await,
         "corruption" => storage::corrupt_in_turn(world).await,
+        "slowness" => slowness::run(&drill).await,
         "flips" => {
             let verdict = storage::flips::run(world, drill.machine, drill.slot).await;
             world.check("corruption", verdict.map_err(|why| why.to_string()));

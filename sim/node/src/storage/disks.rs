@@ -50,7 +50,8 @@ pub(crate) struct Disks {
 impl Disks {
     pub(crate) fn draw(choices: &mut Choices, plan: Plan, nodes: usize) -> Self {
         let is_flipped = plan.is("flips");
-        let may_be_small = !plan.is("embedded") && !plan.is("full-disks") && !plan.is("limits");
+        let may_be_small =
+            !["embedded", "full-disks", "limits", "slowness"].iter().any(|it| plan.is(it));
         let small = u64::from(may_be_small);
         let limits = [
             (Limit::None, ("unlimited", if is_flipped { 0 } else { 24 })),

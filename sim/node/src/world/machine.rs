@@ -75,6 +75,10 @@ pub(crate) struct Machine {
     pub(crate) owner: RefCell<Option<Owner>>,
     /// Jobs of these kinds do not start before these times.
     pub(crate) stalls: RefCell<BTreeMap<&'static str, Micros>>,
+    /// What a lasting fault adds to every job of these kinds.
+    slow_jobs: RefCell<BTreeMap<&'static str, Micros>>,
+    /// Jobs that such a fault has delayed may run until this time.
+    late_until: Cell<Micros>,
     /// What its trash held before the clocks skipped a day.
     pub(crate) old_trash: RefCell<Vec<String>>,
     /// The number of its tasks that are delayed at a wait.
@@ -124,6 +128,8 @@ impl Machine {
             has_power: Cell::new(true),
             owner: RefCell::default(),
             stalls: RefCell::default(),
+            slow_jobs: RefCell::default(),
+            late_until: Cell::new(0),
             old_trash: RefCell::default(),
             delayed: Cell::new(0),
             delayed_at: Cell::new(0),
@@ -183,6 +189,16 @@ impl Machine {
         stalls.entry(job).and_modify(|end| *end = until.max(*end)).or_insert(until);
     }
 
+    /// Adds a delay to every job of this kind, until [`Machine::speed_up`].
+    pub(crate) fn slow_down(&self, job: &'static str, delay: Micros) {
+        self.slow_jobs.borrow_mut().extend((delay > 0).then_some((job, delay)));
+    }
+
+    pub(crate) fn speed_up(&self, now: Micros) {
+        let longest = self.slow_jobs.take().into_values().max();
+        self.late_until.set(longest.map_or(0, |delay| now + delay));
+    }
+
     pub(crate) const fn lags(&self) -> bool {
         self.lag.is_some()
     }
@@ -195,6 +211,8 @@ impl Machine {
     pub(crate) fn is_slow(&self, now: Micros) -> bool {
         self.lag.is_some_and(|(.., until)| now < until)
             || self.delayed.get() > 0
+            || !self.slow_jobs.borrow().is_empty()
+            || now < self.late_until.get()
             || self.stalls.borrow().values().any(|until| now < *until)
     }
 
@@ -252,6 +270,7 @@ impl Machine {
             .filter(|(kind, _, until)| *kind == job && (self.lag_from..*until).contains(&now));
         // A request runs several jobs on the blocking pool.
         let lag = lag.map_or(0, |(_, lag, _)| if job == "blocking" { lag / 5 } else { lag });
-        (stall + lag + delay(), delay() / 4)
+        let slowness = self.slow_jobs.borrow().get(job).copied().unwrap_or(0);
+        (stall + lag + slowness + delay(), delay() / 4)
     }
 }

@@ -21,6 +21,8 @@ use tokio::sync::{Mutex, mpsc};
 const GIVE_UP_AFTER: Micros = 5 * SECOND;
 /// A writer waits while its peer has this many unread bytes. It stands for the socket buffers of both ends.
 const WINDOW: usize = 4 << 20;
+/// A thin link delivers a write in pieces of this size.
+const THIN_SEGMENT: usize = 4 << 10;
 /// The ports that the system assigns.
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 50_000..=60_000;
 
@@ -33,8 +35,18 @@ pub(crate) struct Link {
     /// The number of faults that block it.
     pub(crate) cuts: u32,
     pub(crate) extra_latency: Micros,
+    /// The bytes that each connection carries in a second, if that is limited.
+    rate: Option<u64>,
+    /// The longest time for which that has held back any bytes.
+    pub(crate) longest_queue: Micros,
     /// When a fault last broke its connections.
     pub(crate) reset_at: Micros,
+}
+
+impl Link {
+    pub(crate) const fn is_slow(self) -> bool {
+        self.extra_latency > 0 || self.rate.is_some()
+    }
 }
 
 /// The bytes on their way to one end of a connection.
@@ -44,6 +56,8 @@ struct Pipe {
     segments: VecDeque<(Micros, Bytes)>,
     /// The bytes in those segments.
     unread: usize,
+    /// When a thin link has sent the last of them.
+    busy_until: Micros,
     reader: Option<Waker>,
     /// Waits for room in the window.
     writer: Option<Waker>,
@@ -116,6 +130,14 @@ impl Network {
         for other in 0..self.links.len() {
             self.links[machine][other].extra_latency = latency;
             self.links[other][machine].extra_latency = latency;
+        }
+    }
+
+    /// Limits the bytes per second of each connection to and from a machine.
+    pub(crate) fn set_rate(&mut self, machine: usize, rate: Option<u64>) {
+        for other in 0..self.links.len() {
+            self.links[machine][other].rate = rate;
+            self.links[other][machine].rate = rate;
         }
     }
 
@@ -265,9 +287,17 @@ struct Half {
 }
 
 impl Half {
-    /// Waits until the window has room, and returns how much.
+    /// The machines from and to which it writes.
+    fn direction(&self, network: &Network) -> (usize, usize) {
+        let machines = network.streams[&self.id].machines;
+        (machines[self.side], machines[1 - self.side])
+    }
+
+    /// Waits until the window has room, and returns how much the next segment may have.
     fn poll_room(&self, world: &World, cx: &Context<'_>) -> Poll<io::Result<usize>> {
         let mut network = world.network.borrow_mut();
+        let (from, to) = self.direction(&network);
+        let segment = network.link(from, to).rate.map_or(WINDOW, |_| THIN_SEGMENT);
         let stream = network.streams.get_mut(&self.id).filter(|stream| !stream.is_reset);
         let pipe = &mut stream.ok_or(io::ErrorKind::BrokenPipe)?.pipes[1 - self.side];
         match WINDOW - pipe.unread {
@@ -276,17 +306,23 @@ impl Half {
                 pipe.writer = Some(cx.waker().clone());
                 Poll::Pending
             }
-            room => Poll::Ready(Ok(room)),
+            room => Poll::Ready(Ok(room.min(segment))),
         }
     }
 
     fn send(&self, world: &World, bytes: Bytes) -> io::Result<()> {
         let mut network = world.network.borrow_mut();
-        let machines = network.streams[&self.id].machines;
-        let due = world.now() + network.delay(Some((machines[self.side], machines[1 - self.side])));
-        let stream = network.streams.get_mut(&self.id).filter(|it| !it.is_reset);
+        let (from, to) = self.direction(&network);
+        let delay = network.delay(Some((from, to)));
+        let sending = network.link(from, to).rate.map_or(0, |it| bytes.len() as u64 * SECOND / it);
+        let Network { links, streams, .. } = &mut *network;
+        let stream = streams.get_mut(&self.id).filter(|it| !it.is_reset);
         let pipe = &mut stream.ok_or(io::ErrorKind::BrokenPipe)?.pipes[1 - self.side];
         world.executor.trace(holdfast_sim::hash::of_bytes(&bytes));
+        pipe.busy_until = pipe.busy_until.max(world.now()) + sending;
+        let link = &mut links[from][to];
+        link.longest_queue = link.longest_queue.max(pipe.busy_until - world.now());
+        let due = pipe.busy_until + delay;
         pipe.unread += bytes.len();
         pipe.segments.push_back((due, bytes));
         if let Some(reader) = pipe.reader.as_ref().filter(|_| pipe.segments.len() == 1) {

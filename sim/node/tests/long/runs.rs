@@ -83,6 +83,22 @@ fn ttls_and_leases_keep_their_meaning_on_full_disks_and_through_an_outage() {
 }
 
 #[test]
+fn a_majority_keeps_writing_during_each_lasting_fault() {
+    for (faults, mark) in [
+        ("slow-syncs=7 sync-percent=300", "written-by-a-slow-majority"),
+        ("slow-applying=1 apply-percent=1300", "written-beside-a-slow-minority"),
+        ("slow-links=7 link-percent=500", "written-by-a-slow-majority"),
+        ("thin-links=7 thin-percent=300", "written-by-a-slow-majority"),
+        ("repeated-resets=7", "forwarded-across-a-reset"),
+    ] {
+        reaches(
+            &format!("setup: plan=slowness\nact 2: {faults}"),
+            &[mark, "death-during-slowness"],
+        );
+    }
+}
+
+#[test]
 fn a_cluster_survives_its_quota() {
     for disks in ["setting", "volume", "shared"] {
         let setup = format!("setup: seconds=2 prepared disks={disks} full-percent=100");
