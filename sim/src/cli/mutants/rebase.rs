@@ -126,9 +126,12 @@ impl Git {
             Err(e) => return Ok(Outcome::Left(format!("does not apply to that commit: {e}"))),
         };
         let mutated = self.tree_with(from, &mutated)?;
-        let base = format!("--merge-base={from}");
-        let words = ["merge-tree", "--write-tree", "--name-only", "--no-messages", &base, to];
-        let (code, output) = self.try_run(&[&words[..], &[&mutated]].concat(), "")?;
+        // `merge-tree` takes trees and an explicit base only in newer versions of Git than Debian 12 has.
+        let base = self.commit(from, &[])?;
+        let ours = self.commit(to, &["-p", &base])?;
+        let theirs = self.commit(&mutated, &["-p", &base])?;
+        let words = ["merge-tree", "--write-tree", "--name-only", "--no-messages", &ours, &theirs];
+        let (code, output) = self.try_run(&words, "")?;
         let mut output = output.lines();
         let merged = output.next().unwrap_or_default();
         match code {
@@ -142,6 +145,13 @@ impl Git {
             },
             code => Err(format!("git merge-tree exited with {code:?}")),
         }
+    }
+
+    /// Returns a temporary commit of `tree`.
+    fn commit(&self, tree: &str, options: &[&str]) -> Result<String, String> {
+        let identity = ["-c", "user.name=holdfast-sim", "-c", "user.email=sim@holdfast.invalid"];
+        let words = ["commit-tree", "--no-gpg-sign", "-m", "rebase", tree];
+        self.line(&[&identity, &words[..], options].concat())
     }
 
     /// Returns `tree` with the contents of these files replaced.
