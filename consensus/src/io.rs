@@ -314,7 +314,7 @@ pub struct CoreConfig {
     pub reads: usize,
     /// A write counts as stalled after four times the 99th percentile of the write latency or after
     /// this time, whichever is shorter, but never before an election timeout. A leader steps down for
-    /// a stalled write if the other voters have committed its entries in a quarter of the time.
+    /// a stalled write if another voter has made its entries durable in a quarter of the time.
     ///
     /// A replica also transfers leadership if it applies no committed entry for this long, or for an
     /// election timeout if that is longer.

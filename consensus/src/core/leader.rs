@@ -74,7 +74,7 @@ pub(crate) struct Leader {
     pub(crate) transfer_retry_at: Micros,
     /// The time from appending an entry to committing it.
     pub(crate) commit_time: Stopwatch,
-    /// The evidence that the other voters' disks are faster than this one.
+    /// The evidence that another voter's disk is faster than this one.
     pub(crate) overtaken: Option<Overtaken>,
 }
 
@@ -270,7 +270,7 @@ impl Leader {
         // Add and remove peers if the configuration has changed.
         self.sync_peers(shared);
         // Holdfast extension: step down if a disk write takes far longer than usual, and than it
-        // took the others. The heartbeats would otherwise keep this member in office.
+        // took another voter. The heartbeats would otherwise keep this member in office.
         if self.resign_deadline(shared).is_some_and(|at| shared.now >= at) {
             return Transition::StepDown(StepDown::WriteStalled);
         }
@@ -286,6 +286,8 @@ impl Leader {
             self.heartbeat_at = shared.now + shared.config.heartbeat;
             if shared.timeouts.have_grown() {
                 shared.timeouts.on_contact(shared.now - self.quorum_contact(shared), shared.now);
+                // The timeouts may have become shorter.
+                self.quorum_check_at = 0;
             }
             self.broadcast_heartbeat(shared);
         }

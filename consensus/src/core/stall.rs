@@ -4,8 +4,8 @@
 //! A write is stalled if it takes longer than an election and much longer than usual. The threshold
 //! adapts to the disk, so disks that are always slow do not depose leaders.
 //!
-//! Invariant: a leader resigns for a stalled write only if the other voters have committed its
-//! entries, and much sooner. Otherwise its successor would be as slow, or would need this disk.
+//! Invariant: a leader resigns for a stalled write only if another voter has made its entries
+//! durable, and much sooner. Otherwise its successor would be as slow.
 
 use super::leader::Leader;
 use super::shared::Shared;
@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 const WINDOW: usize = 128;
 /// The percentile is recomputed after this many writes, once there are enough samples.
 const RECOMPUTE_EVERY: usize = 16;
-/// How many times longer a write may take than its 99th percentile, and than it took the others.
+/// How many times longer a write may take than its 99th percentile, and than it took another voter.
 const STALL_FACTOR: Micros = 4;
 
 /// The latencies of recent writes, from issue to completion.
@@ -78,20 +78,25 @@ impl Shared {
     }
 }
 
-/// A pending write of the leader whose entries the other voters have committed.
+/// A pending write of the leader whose entries another voter has made durable.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Overtaken {
     seq: Seq,
-    /// From this time on, the write has taken much longer than it took them.
+    /// From this time on, the write has taken much longer than it took that voter.
     is_slower_from: Micros,
 }
 
 impl Leader {
-    /// Records when the entries of the oldest pending write are committed without it.
+    /// Records when the entries of the oldest pending write become durable on another voter.
     pub(crate) fn record_overtaken_write(&mut self, shared: &Shared) {
         let Some(write) = shared.disk.pending().front() else { return };
-        let is_committed = write.end.is_some_and(|end| end.index <= shared.commit());
-        if is_committed && self.overtaken.is_none_or(|known| known.seq != write.seq) {
+        let Some(end) = write.end else { return };
+        let (_, membership) = shared.log.membership();
+        let is_overtaken = self
+            .peers
+            .iter()
+            .any(|(member, peer)| peer.matched.index >= end.index && membership.is_voter(*member));
+        if is_overtaken && self.overtaken.is_none_or(|known| known.seq != write.seq) {
             let is_slower_from = write.at + STALL_FACTOR * (shared.now - write.at);
             self.overtaken = Some(Overtaken { seq: write.seq, is_slower_from });
         }

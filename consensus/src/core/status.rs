@@ -37,12 +37,14 @@ impl Core {
         leader.peers.iter().map(status).collect()
     }
 
-    /// The peers that have recently made this leader's entries durable. Empty unless this replica leads.
+    /// The members that have recently made this leader's entries durable, itself included. Empty unless this replica
+    /// leads.
     #[doc(hidden)]
     #[must_use]
     pub fn keeping_up(&self, now: Micros) -> Vec<MemberId> {
         let Role::Leader(leader) = &self.role else { return Vec::new() };
-        leader.peers.keys().copied().filter(|m| leader.keeps_up(*m, now, &self.shared)).collect()
+        let members = leader.peers.keys().copied().chain([self.member()]);
+        members.filter(|m| leader.keeps_up(*m, now, &self.shared)).collect()
     }
 
     /// The longest election timeout now. It exceeds the configured one after failed elections.

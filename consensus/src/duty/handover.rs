@@ -81,7 +81,7 @@ impl Handover {
     }
 
     /// Takes the next step. A transfer must use `ticket`. `successor` is the replica's own choice of target, and
-    /// `keeping_up` lists the peers that have recently made its entries durable.
+    /// `keeping_up` lists the members that have recently made its entries durable.
     pub fn step_among(
         &mut self,
         (now, ticket): (Micros, Ticket),
@@ -90,7 +90,8 @@ impl Handover {
         successor: Option<MemberId>,
         keeping_up: &[MemberId],
     ) -> Step {
-        let favourites = preferred.among(&replica.membership, keeping_up);
+        let mut favourites = preferred.among(&replica.membership, keeping_up);
+        favourites.retain(|member| *member != replica.member);
         let is_eligible = |peer: &PeerStatus| keeping_up.contains(&peer.member);
         let to = self.choose(replica, favourites, successor, is_eligible);
         self.advance(now, ticket, replica, to)

@@ -75,7 +75,7 @@ pub struct Preference {
 
 impl Preference {
     /// Returns the member to transfer leadership to, if any. Call it on every member about once a second, with the
-    /// names in order of preference. `keeping_up` lists the peers that have recently made the leader's entries durable.
+    /// names in order of preference. `keeping_up` lists the members that have recently made the leader's entries durable.
     pub fn step_among(
         &mut self,
         now: Micros,

@@ -58,8 +58,8 @@ fn leader_stays_if_all_disks_are_slow() {
         world.submit(usize::from(value % 3 == 0), Some(value), 20 * SECOND);
         advance(&mut world, 700 * MS);
     }
-    let followers = core(&world, leader).keeping_up(world.now);
-    assert_eq!(followers.len(), 2, "they are as fast as the quorum");
+    let members = core(&world, leader).keeping_up(world.now);
+    assert_eq!(members.len(), 3, "they are as fast as the quorum");
     assert!(core(&world, leader).slow_disk() >= Some(2_500 * MS));
     advance(&mut world, 20 * SECOND);
     assert_eq!((world.stats.get("elected"), world.acked.len()), (elected, 60));

@@ -342,13 +342,21 @@ fn resigns_after(durable_on: &[MemberId], delay: u64) -> Option<u64> {
 #[test]
 fn stalled_leader_steps_down() {
     assert_eq!(resigns_after(&[B, C], 0), Some(300_000));
+    assert_eq!(resigns_after(&[B], 0), Some(300_000), "B may reach C, and commit with it");
 }
 
 #[test]
 fn stalled_leader_stays_unless_the_others_do_better() {
     assert_eq!(resigns_after(&[], 0), None, "their disks have stalled too");
-    assert_eq!(resigns_after(&[B], 0), None, "a successor would need this disk");
     assert_eq!(resigns_after(&[B, C], 2_500_000), Some(10_000_000), "they are slow too");
+}
+
+#[test]
+fn leader_with_a_stalled_disk_does_not_keep_up() {
+    let mut rig = Rig::leader(3, 5, &[(4, 1)]);
+    rig.propose(1..2);
+    assert_eq!(rig.core.keeping_up(rig.now + 300_000), [ME]);
+    assert_eq!(rig.core.keeping_up(rig.now + 300_001), []);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The duties of a leader. It commits only what a quorum of voters has acknowledged to it. It steps
 //! down when it loses that quorum (dissertation 6.2). It resigns for a stalled disk if the others
-//! commit without it, and only then. It transfers leadership only to a voter that has the entry
-//! named in the request (dissertation 3.10). It neither starts a membership change nor blocks writes
-//! for a member that is down or lags.
+//! commit without it, and never unless another voter has stored the stalled entry. It transfers
+//! leadership only to a voter that has the entry named in the request (dissertation 3.10). It
+//! neither starts a membership change nor blocks writes for a member that is down or lags.
 //!
 //! Each time limit grows with the slowness that the member has seen, so none demands an outage.
 
@@ -97,7 +97,7 @@ impl Leadership {
         let woken = std::mem::take(&mut self.woken);
         let previous_step = std::mem::replace(&mut self.stepped_at, step.now);
         check_transfers(step, responses)?;
-        self.check_resignation(step)?;
+        self.check_resignation(step, responses)?;
         if !step.before.leads() || !step.after.leads() {
             return Ok(());
         }
@@ -125,7 +125,11 @@ impl Leadership {
         responses.peer(peer).last_contact + timeout >= step.now
     }
 
-    fn check_resignation(&self, step: &Step<'_, impl StateMachine>) -> Verdict {
+    fn check_resignation(
+        &self,
+        step: &Step<'_, impl StateMachine>,
+        responses: &Responses,
+    ) -> Verdict {
         let resigns = |effect: &Effect<_>| {
             matches!(
                 effect,
@@ -133,8 +137,13 @@ impl Leadership {
             )
         };
         let stalled = self.write.map_or(self.written.next(), |write| write.ends.0);
-        if step.effects.iter().any(resigns) && step.after.commit < stalled {
-            let what = format!("resigns for its write of {stalled}, which is not committed either");
+        let mut voters =
+            step.memberships.iter().flat_map(|it| it.voters.iter().chain(&it.outgoing));
+        if step.effects.iter().any(resigns)
+            && voters.all(|it| responses.peer(*it).matched < stalled)
+        {
+            let what =
+                format!("resigns for its write of {stalled}, which no other voter has stored");
             return step.violates(PROPERTY, what);
         }
         Ok(())

@@ -87,7 +87,7 @@ pub struct GroupStatus {
     pub replica: ReplicaStatus,
     /// Why it has stopped on this node, if it has.
     pub stopped: Option<String>,
-    /// The peers that have recently made its entries durable. Empty unless it is the leader.
+    /// The members that have recently made its entries durable, itself included. Empty unless it is the leader.
     #[doc(hidden)]
     pub keeping_up: Vec<MemberId>,
     /// It has been ready since it was opened.

@@ -40,7 +40,7 @@ pub struct Published {
     /// A write to its log is overdue.
     #[doc(hidden)]
     pub write_stalled: bool,
-    /// The peers that have recently made its entries durable. Empty unless it is the leader.
+    /// The members that have recently made its entries durable, itself included. Empty unless it is the leader.
     #[doc(hidden)]
     pub keeping_up: Vec<MemberId>,
     /// The fastest of its recent log writes, if all took longer than the shortest election timeout.

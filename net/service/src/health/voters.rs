@@ -38,7 +38,7 @@ impl Configuration {
         let describe = |id: &MemberId| ConfiguredVoter {
             node: members.name_of(*id),
             member: id.to_string(),
-            lags: leads && *id != replica.member && !keeping_up.contains(id),
+            lags: leads && !keeping_up.contains(id),
         };
         Some(Self {
             voters: members.voters.iter().map(describe).collect(),

@@ -164,18 +164,15 @@ fn learners_count_for_neither_commit_nor_check_quorum() {
 }
 
 #[test]
-fn resignation_needs_a_commit_of_the_stalled_entry() {
-    let resigns = |commit| {
+fn resignation_needs_a_voter_with_the_stalled_entry() {
+    let resigns = |stored_by| {
         let mut fixture = Fixture::leader();
         let why = holdfast_consensus::event::StepDown::WriteStalled;
-        let after = RaftState { role: RoleKind::Follower, commit: Index(commit), ..fixture.state };
-        fixture.step_to(
-            after,
-            &Input::Wake,
-            &[Effect::Observe(Event::SteppedDown { term: TERM, why })],
-        )
+        let after = RaftState { role: RoleKind::Follower, ..fixture.state };
+        let effects = [Effect::Observe(Event::SteppedDown { term: TERM, why })];
+        fixture.step_to(after, &from(stored_by, ack(2, 1, 0)), &effects)
     };
-    assert_eq!([resigns(5), resigns(0)], [None, Some("leadership")]);
+    assert_eq!([resigns(2), resigns(4)], [None, Some("leadership")]);
 }
 
 #[test]
