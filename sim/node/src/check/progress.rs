@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 /// The election timeouts in the bound: enough to notice a dead leader, and for a few split votes.
 const ELECTIONS: u64 = 8;
-/// The multiple of the delay in the bound. Connecting, electing and committing take several steps each, and a timeout
-/// that doubles may overshoot.
-const DELAYS: u64 = 40;
+/// The multiple of the delay in the bound. Connecting and committing take several steps each. Timeouts that double need
+/// about seven terms of three steps to reach the longest delay, and a split vote at the end costs as much again.
+const DELAYS: u64 = 60;
 
 /// What lasting faults add to the work of one machine.
 #[derive(Copy, Clone, Debug, Default)]
