@@ -28,7 +28,7 @@ fn mistakes_name_their_line() {
         ("leader = 'n4'", "leader names no member"),
         ("workload.at = 'follower follower follower'", "workload.at names 3 followers"),
         ("faults.x = { kind = 'cut-link', target = 'n2', at_ms = 0 }", "faults.x.target must"),
-        ("faults.x = { kind = 'slow-disk', target = 'n2', at_ms = 0 }", "faults.x.delay_ms is"),
+        ("faults.x = { kind = 'slow-disk', target = 'n2', at_ms = 0 }", "faults.x.kind needs"),
         (
             "faults.x = { kind = 'kill', target = 'n2', at_ms = 0, delay_ms = 1 }",
             "faults.x.delay_ms",

@@ -169,7 +169,7 @@ impl Fault {
         match (self.kind, self.delay_ms, self.for_ms) {
             (FaultKind::None, ..) => None,
             (kind, None, _) if kind.slows() => {
-                Some(("delay_ms", "is required: the time that is added to a sync or a round trip"))
+                Some(("kind", "needs delay_ms, the time that is added to a sync or a round trip"))
             }
             (kind, Some(_), _) if !kind.slows() => {
                 Some(("delay_ms", "applies only to slow-disk and slow-links; remove it"))
