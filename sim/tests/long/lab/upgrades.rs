@@ -242,6 +242,7 @@ fn a_new_command_that_the_gate_cannot_see() {
             self.0.apply(command, context)
         }
     }
-    let simulation = Simulation::of_app::<Opaque>(|_| Hidden::Any((Command::Reset,)));
+    // Only about one seed in twenty gets the command past the gate.
+    let simulation = Simulation::of_app::<Opaque>(|_| Hidden::Any((Command::Reset,))).seeds(0..200);
     assert_reported(simulation.upgrade_from::<Old>(), "upgrade", "return it from `needs`");
 }
