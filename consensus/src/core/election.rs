@@ -405,6 +405,9 @@ impl Core {
         let deadline = shared.election_deadline();
         let yields_until = match &self.role {
             Role::Follower(follower) => follower.timeout,
+            // Holdfast extension: on slow links, random timeouts separate the candidates poorly.
+            // After repeated failures, a candidate gives way to a better one for one timeout.
+            Role::Candidate(_) if shared.timeouts.have_grown() => deadline,
             _ => shared.now,
         };
         let role = PreCandidate { deadline, resend_at, yields_until, votes };

@@ -48,8 +48,8 @@ pub(crate) struct PreCandidate {
     /// When to repeat the request to voters that have not granted it. Their leader stickiness may
     /// have expired by then.
     pub(crate) resend_at: Micros,
-    /// The election timeout that this member had as a follower. A pre-vote before then belongs to a
-    /// fast failover, and gives way to a better candidate's.
+    /// Until then, this pre-vote gives way to a better candidate's. In a fast failover, that is the
+    /// election timeout that this member had as a follower. After failed elections, it is `deadline`.
     pub(crate) yields_until: Micros,
     /// The latest reply from each voter, so that duplicates count once.
     pub(crate) votes: BTreeMap<MemberId, bool>,

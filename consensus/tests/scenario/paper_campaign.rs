@@ -202,3 +202,21 @@ fn check_quorum_follows_the_timeouts_as_they_shrink() {
         }
     }
 }
+
+#[test]
+fn failed_candidate_gives_way_once_to_a_better_one() {
+    let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+    for term in 6..8 {
+        rig.expire();
+        rig.deliver(B, vote(term, true, term, true));
+        rig.sync();
+    }
+    let better = vote_request(8, true, (5, 2), false);
+    for role in [RoleKind::Follower, RoleKind::PreCandidate] {
+        while rig.core.role() != RoleKind::PreCandidate {
+            rig.expire();
+        }
+        rig.deliver(B, better.clone());
+        assert_eq!(rig.core.role(), role);
+    }
+}
