@@ -164,6 +164,8 @@ pub(super) struct Calls {
     answerable: BTreeSet<u64>,
     /// Membership changes.
     changing: BTreeSet<u64>,
+    /// The pending reads of peers.
+    pub(super) peer_reads: BTreeSet<(MemberId, Ticket)>,
     bytes: usize,
     /// The commit index up to which `appended` has been checked for overwritten entries.
     checked_through: Index,
@@ -182,6 +184,7 @@ impl Calls {
             retry_at: None,
             answerable: BTreeSet::new(),
             changing: BTreeSet::new(),
+            peer_reads: BTreeSet::new(),
             bytes: 0,
             checked_through: Index(0),
         }
@@ -383,6 +386,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.send(to, Message::ConfirmReply { ticket, result }, SendLane::Urgent);
             }
             (Origin::Peer(to, ticket), CallState::Reading | CallState::ReadAwaitsLeader) => {
+                self.calls.peer_reads.remove(&(to, ticket));
                 let result = match outcome {
                     Outcome::Ready { applied, .. } => Ok(applied),
                     Outcome::NotCommitted(why) | Outcome::Unknown(why) => Err(why),

@@ -101,10 +101,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Handles a peer's request for a read index.
     pub(super) fn on_read_index(&mut self, from: MemberId, ticket: Ticket, within: u64) {
+        // On a slow link, a peer repeats its request before the response can arrive. If the copy
+        // were rejected at a limit, that would fail the read although it is being confirmed.
+        if self.calls.peer_reads.contains(&(from, ticket)) {
+            return self.dropped(Dropped::RepeatedForward);
+        }
         let refusal = if self.core.role() == RoleKind::Leader {
             let deadline = self.now.saturating_add(within);
             match self.admit(Origin::Peer(from, ticket), deadline, 0, CallState::ReadAwaitsLeader) {
-                Ok(id) => return self.route(id),
+                Ok(id) => {
+                    self.calls.peer_reads.insert((from, ticket));
+                    return self.route(id);
+                }
                 Err(why) => why,
             }
         } else {

@@ -118,3 +118,16 @@ fn change_that_needs_a_lagging_member_is_rejected() {
     assert_eq!(check(lagging), Err(ChangeRefusal::NoMajority { silent }));
     assert_eq!(check(healthy), Ok(()));
 }
+
+#[test]
+fn repeated_request_for_a_read_index_does_not_count_against_the_limit() {
+    let mut config = config(MemberId(1));
+    config.core.reads = 1;
+    let mut world = World::new(1, 5, config);
+    world.faults.latency = 300 * MS;
+    advance(&mut world, 30 * SECOND);
+    let follower = (world.leader().expect("there is a leader") + 1) % 5;
+    world.submit(follower, None, 10 * SECOND);
+    advance(&mut world, 2 * SECOND);
+    assert_eq!(world.stats.get("barrier"), 1, "{:?}", world.last_outcome);
+}
