@@ -370,6 +370,8 @@ impl<S: Subject> WorldOf<S> {
             let term = process.replica.core().term_at(from.prev())?;
             Some(LogId { term, index: from.prev() })
         });
+        // The core has already forgotten the entries that a snapshot covers.
+        let kept = kept.or_else(|| n.shadow.at(from.prev()).filter(|_| why == Cut::Snapshot));
         if let (Cut::Replaced | Cut::Snapshot, Some(kept)) = (why, kept) {
             n.promises.on_replaced(from, kept);
         }
