@@ -110,7 +110,7 @@ fn end_tie(stage: &mut Stage, in_term: u64) -> Verdict {
 
 fn endless_tie(mut stage: Stage) -> Result<Tour, Violation> {
     stage.say("Suppose that all election timers had the same length. The simulator imitates that: when one timer is about to run out, it ends the other one too. The leader n1 has just lost power.");
-    for in_term in 3..=6 {
+    for in_term in 3..=4 {
         start_tie(&mut stage, in_term)?;
         end_tie(&mut stage, in_term)?;
         match in_term {
@@ -119,7 +119,7 @@ fn endless_tie(mut stage: Stage) -> Result<Tour, Violation> {
             _ => {}
         }
     }
-    stage.end("The same happens in terms 5 and 6, and it could go on forever. Nothing is lost, but the cluster cannot accept a write, although a majority is running.", true, "No leader is elected.")
+    stage.end("In the Raft of the paper, this could go on forever. Nothing is lost, but the cluster cannot accept a write, although a majority is running. Holdfast would break the next tie by member id.", true, "No leader is elected.")
 }
 
 pub(super) fn split_vote(has_rule: bool) -> Result<Tour, Violation> {
