@@ -27,7 +27,7 @@ const CLAIMS: [(&str, bool, &str); 26] = [
     (
         "split-vote/broken",
         true,
-        "running.length === 2 && running.every(it => it.dataset.role === 'candidate' && it.dataset.term === '6' && it.querySelector('.who').textContent.includes('rejected by'))",
+        "running.length === 2 && running.every(it => it.dataset.role === 'candidate' && it.dataset.term === '4' && it.querySelector('.who').textContent.includes('rejected by'))",
     ),
     (
         "replication/raft",
