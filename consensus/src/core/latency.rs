@@ -1,4 +1,4 @@
-//! Measures how long an operation takes in the lasting state of a disk or a link.
+//! Measures the sustained latency of a disk or a link.
 
 use crate::types::Micros;
 

@@ -59,7 +59,7 @@ struct Turn {
 
 /// Decides when a leader transfers leadership to a preferred member.
 ///
-/// Every member counts the turns that it sees, whoever started them. The pause between two transfers therefore grows
+/// Every member counts the turns that it sees, including those of others. The pause between two transfers therefore grows
 /// even if each failure of a preferred member elects another leader.
 #[derive(Debug, Default)]
 pub struct Preference {

@@ -18,7 +18,7 @@ fn prefer(cluster: &Cluster, names: &str) {
 #[test]
 fn preferred_leaders_lead_every_group_also_after_a_stop() {
     let _testbed = Testbed::start();
-    // Without the preference, the member ids would select the same heir both times.
+    // Without the preference, the member ids would select the same successor both times.
     for (heir, name) in [(0, "n1"), (1, "n2")] {
         let dir = tempfile::tempdir().expect("a directory");
         let mut trio = Cluster::of_three(dir.path(), &[]);
