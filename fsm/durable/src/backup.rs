@@ -7,6 +7,8 @@ use crate::replicated::Replicated;
 use crate::state::State;
 use holdfast_consensus::types::{Index, LogId, Membership, SnapshotMeta};
 use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Why a state with additional groups is neither backed up, restored nor recovered.
 pub const HAS_GROUPS: &str = "belongs to a cluster with additional Raft groups, whose state would be lost; \
@@ -18,6 +20,15 @@ pub(crate) type Loaded<A> = (State<A>, Content<A>);
 
 /// The metadata of a snapshot, and a function that writes its content.
 type Snapshot = (SnapshotMeta, Box<dyn FnOnce(&mut dyn Write) -> io::Result<()>>);
+
+/// One request for a backup.
+#[derive(Clone, Debug, Default)]
+pub struct BackupCall {
+    /// A random number that keeps the temporary files of concurrent calls apart.
+    pub nonce: u64,
+    /// Set once nobody waits for the result. The export of a database then fails at its next write.
+    pub is_abandoned: Arc<AtomicBool>,
+}
 
 /// A verified backup.
 pub struct Backup {

@@ -129,7 +129,12 @@ impl Executed<'_> {
                     observers.retain_mut(|observer| observer.executed(context, bytes, &result));
                 }
                 Effect::Replaced => observers.clear(),
-                Effect::Tried(trial) => view.record_trial(index, trial),
+                Effect::Examined(kind, work) => {
+                    if let Some(reservation) = view.examiner().reserve(kind, index) {
+                        reservation.start(work);
+                    }
+                }
+                Effect::Judged(at, verdict) => view.examiner().on_verdict(at, verdict),
                 Effect::None => {}
             }
             replies.push((index, result));

@@ -9,6 +9,7 @@ use crate::hash::{named_hash, state_hash};
 use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::value::{self, HASHED, JSON, NAMED, Value};
+use crate::verdict::Verdict;
 use crate::version::{VERSIONED, entry_type, supported, version_of};
 use crate::view::Summary;
 use crate::{encoding, registry};
@@ -35,6 +36,10 @@ const NAMED_COMPARE: u16 = 10;
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 const NONCE_BYTES: usize = size_of::<u128>();
+/// A verdict has the form of an earlier release's comparison, so that such a release can replay it after a rollback. The
+/// high half of its nonce is one of these values, and the low half is the index of the capture.
+const AGREED: u64 = u64::from_le_bytes(*b"HFAGREED");
+const DISPUTED: u64 = u64::from_le_bytes(*b"HFDIFFER");
 /// A larger initial state may not fit in an entry, so only its hash is recorded.
 const INITIAL_BYTES_MAX: usize = 512 << 10;
 const STATUS_OK: u8 = 0;
@@ -165,10 +170,21 @@ pub(crate) fn named_capture(fingerprint: u64, nonce: u128) -> Bytes {
     named(NAMED_CAPTURE, nonce, VERSIONED, &fingerprint).into()
 }
 
-/// An entry at which each member whose captured state has another hash adds that to its digest.
-#[must_use]
-pub fn named_compare(captured_at: Index, hash: u64, nonce: u128) -> Bytes {
+/// An entry at which each member whose captured state has another hash adds that to its digest. Holdfast 0.1.4 and
+/// 0.1.5 compare this way, and so does the lab.
+pub(crate) fn named_compare(captured_at: Index, hash: u64, nonce: u128) -> Bytes {
     named(NAMED_COMPARE, nonce, VERSIONED, &(captured_at, hash)).into()
+}
+
+/// The entry that announces the verdict on the states at a capture.
+#[must_use]
+pub fn verdict(captured_at: Index, verdict: Verdict) -> Bytes {
+    let nonce = |tag: u64| u128::from(tag) << u64::BITS | u128::from(captured_at.0);
+    match verdict {
+        Verdict::Agreed(hash) => named_compare(captured_at, hash, nonce(AGREED)),
+        // No capture has this index, so an earlier release ignores the entry.
+        Verdict::Disputed => named_compare(Index(0), 0, nonce(DISPUTED)),
+    }
 }
 
 /// Like [`start`], for a cluster with members that know only the positional encoding.
@@ -269,6 +285,8 @@ pub(crate) enum Operation<A: Protocol> {
     NamedCapture(u64),
     /// The index of the capture, and the proposer's hash.
     NamedCompare((Index, u64)),
+    /// The index of the capture, and the verdict on it.
+    Verdict(Index, Verdict),
     Capture,
     Compare,
     Registry(registry::Replace),
@@ -299,7 +317,8 @@ impl<A: Protocol> Operation<A> {
             (START..=NAMED_COMPARE, Some([low, high, body @ ..])) => {
                 let needs = u16::from_le_bytes([*low, *high]);
                 let decoded = || Self::decode_named(kind, body).map_err(|error| error.to_string());
-                return (needs, check_version::<A>(needs).and_then(|()| decoded()));
+                let operation = check_version::<A>(needs).and_then(|()| decoded());
+                return (needs, operation.map(|operation| operation.or_verdict(rest)));
             }
             (CAPTURE, Some([])) => (VERSIONED, Ok(Self::Capture)),
             (COMPARE, Some([])) => (VERSIONED, Ok(Self::Compare)),
@@ -311,6 +330,19 @@ impl<A: Protocol> Operation<A> {
             _ => return (kind, Err("it needs a newer release of Holdfast".to_owned())),
         };
         (needs, check_version::<A>(needs).and(operation.map_err(|error| error.to_string())))
+    }
+
+    /// Recognizes a verdict by the nonce at the start of these bytes.
+    fn or_verdict(self, bytes: &[u8]) -> Self {
+        let (Self::NamedCompare((_, hash)), ([at, tag, ..], _)) = (&self, bytes.as_chunks()) else {
+            return self;
+        };
+        let at = Index(u64::from_le_bytes(*at));
+        match u64::from_le_bytes(*tag) {
+            AGREED => Self::Verdict(at, Verdict::Agreed(*hash)),
+            DISPUTED => Self::Verdict(at, Verdict::Disputed),
+            _ => self,
+        }
     }
 
     fn decode_named(kind: u16, body: &[u8]) -> Result<Self, Box<dyn std::error::Error>> {

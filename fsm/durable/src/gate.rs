@@ -40,6 +40,12 @@ pub fn can_be_asked(runs: &Announcement) -> bool {
     label(runs).is_some() && !runs.0.starts_with("0.1.4+")
 }
 
+/// True if the member's release of Holdfast reports its hashes, and acts on [verdicts](crate::verdict).
+#[must_use]
+pub fn reports_hashes(runs: &Announcement) -> bool {
+    can_be_asked(runs) && !runs.0.starts_with("0.1.5+")
+}
+
 /// What is known about another build and a command.
 #[derive(Clone, Debug)]
 pub enum Reading {
@@ -126,18 +132,31 @@ impl<A: Protocol> Gate<A> {
             || name == self.summary.recorded.as_ref().map(|it| it.label().0)
     }
 
+    /// True if the member runs the same application as this one, with the same types.
+    #[must_use]
+    pub fn is_same_build(&self, runs: &Announcement) -> bool {
+        label(runs) == Some(self.summary.own.label())
+    }
+
+    /// The positions of the members whose builds keep the cluster from moving to this one.
+    #[must_use]
+    pub fn unready(&self) -> Vec<usize> {
+        // Only a build with the same types may convert a state without names.
+        let is_later = |runs: &Announcement| {
+            self.summary.recorded.is_some() && runs.1 / VERSIONED > supported::<A>() / VERSIONED
+        };
+        let is_ready = |runs: &Announcement| self.is_same_build(runs) || is_later(runs);
+        let positions = 0..self.members.len();
+        positions.filter(|at| !self.members[*at].1.as_ref().is_some_and(is_ready)).collect()
+    }
+
     /// The entry that must precede this member's commands: the initial state, or the end of a rolling upgrade.
     ///
     /// Invariant: an upgrade is proposed only once no member runs an earlier build.
     pub fn preparation(&self, nonce: u128) -> Result<Option<Bytes>, Rejection> {
-        let Summary { own, recorded, newest_type, .. } = &self.summary;
+        let Summary { own, newest_type, .. } = &self.summary;
         if *newest_type > 0 {
-            // Only a build with the same types may convert a state without names.
-            let is_later = |runs: &Announcement| {
-                recorded.is_some() && runs.1 / VERSIONED > supported::<A>() / VERSIONED
-            };
-            let is_ready = |runs: &Announcement| label(runs) == Some(own.label()) || is_later(runs);
-            let is_due = !self.summary.is_current() && self.require(is_ready, "").is_ok();
+            let is_due = !self.summary.is_current() && self.unready().is_empty();
             return Ok(is_due.then(|| entry::upgrade::<A>(own, nonce)));
         }
         // A program written for 0.1.2 keeps working beside members that still run it.
@@ -303,7 +322,15 @@ impl<A: Protocol> Gate<A> {
         }
     }
 
-    /// The entry at which every member starts to hash its state. [`View::comparison`] follows it.
+    /// False during a rolling upgrade, of the application or of Holdfast. A capture would then be a trial, or some
+    /// members would not understand its verdict.
+    #[must_use]
+    pub fn allows_verdicts(&self) -> bool {
+        let takes_part = |runs: &Announcement| self.has_same_types(runs) && reports_hashes(runs);
+        self.summary.is_current() && self.require(takes_part, "").is_ok()
+    }
+
+    /// The entry at which every member starts to hash its state. A verdict or [`View::comparison`] follows it.
     ///
     /// Invariant: states with names are compared only while all members have the same types.
     pub fn capture(&self, nonce: u128) -> Result<Bytes, Rejection> {

@@ -3,9 +3,9 @@
 use crate::application::{Application, Context};
 use crate::cbor;
 use crate::entry::Initial;
+use crate::examiner::Work;
 use crate::format::Unverified;
 use crate::state::{CapturedHash, Effect, Executor, Halt, State};
-use crate::trial::Trial;
 use crate::view::View;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -48,13 +48,14 @@ impl<A: Application> Executor<A> for InMemory {
 
     fn capture(&mut self, app: &A, hash: fn(&A) -> u64) -> Option<CapturedHash> {
         Some(match app.cheap_clone() {
-            Some(copy) => CapturedHash::lazy(move || Some(hash(&copy))).started(),
+            Some(copy) => CapturedHash::lazy(move || Some(hash(&copy))),
             None => hash(app).into(),
         })
     }
 
-    fn trial(&mut self, state: &State<A>) -> Option<Trial> {
-        Some(state.trial())
+    fn trial(&mut self, state: &State<A>) -> Option<Work> {
+        let trial = state.prepare_trial();
+        Some(Box::new(move |_| trial().map_err(|error| error.to_string())))
     }
 }
 

@@ -71,11 +71,13 @@ mod cursor;
 mod defaults;
 mod encoding;
 mod entry;
+mod examiner;
 mod fields;
 mod format;
 mod gate;
 mod hash;
 mod in_memory;
+mod lease;
 mod machine;
 #[cfg(unix)]
 mod preflight;
@@ -87,13 +89,16 @@ mod requests;
 mod schema;
 mod snapshot;
 mod spool;
+mod standing;
 mod state;
 #[cfg(unix)]
 pub mod store;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod turnstile;
 mod value;
+mod verdict;
 mod version;
 mod view;
 
@@ -102,20 +107,26 @@ mod view;
 pub mod internal {
     pub use crate::advice::{Advice, Advised};
     #[cfg(unix)]
-    pub use crate::backup::{Backup, HAS_GROUPS};
+    pub use crate::backup::{Backup, BackupCall, HAS_GROUPS};
     pub use crate::checkpoint::mark_diverged;
     pub use crate::cursor::{Cursor, Input};
     pub use crate::entry::{ID_REUSED, TOO_MANY_REQUESTS};
-    pub use crate::entry::{check_entry, decode_command, encode_named, named_compare, start};
-    pub use crate::gate::{Announcement, Gate, Reading, Rejection, build, can_be_asked};
+    pub use crate::entry::{check_entry, decode_command, encode_named, start, verdict};
+    pub use crate::examiner::{Examiner, Finding, Progress, Spawn};
+    pub use crate::gate::{
+        Announcement, Gate, Reading, Rejection, build, can_be_asked, reports_hashes,
+    };
     pub use crate::hash::state_hash;
     pub use crate::machine::IS_SIMULATED;
     #[cfg(unix)]
     pub use crate::preflight::check_log;
     #[cfg(unix)]
     pub use crate::store::machine::StoreMachine;
-    pub use crate::trial::{Trial, expected_hash, judge};
+    #[cfg(unix)]
+    pub use crate::store::{backup::write_first_backup, settings::StoreSettings};
+    pub use crate::trial::{Trial, judge};
     pub use crate::value::{decode_value, encode_value};
+    pub use crate::verdict::{Report, Verdict, decide};
     pub use crate::version::{
         Requirement, Unsupported, VERSIONED, announced, required, required_to_join, version_of,
     };

@@ -98,6 +98,7 @@ impl<A: Application, D: Disk> Durable<A, D> {
     fn prepare_checkpoint(
         &mut self,
     ) -> Result<impl FnOnce() -> Written + Send + use<A, D>, StoreFault> {
+        self.view.examiner().store_standing(&self.disk)?;
         let state = self.view.lock()?;
         let (last, disk) = (state.metadata.applied, self.disk.clone());
         let spool = Spool::new(disk.clone(), checkpoint::TEMPORARY, false);
@@ -156,6 +157,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         replies: &mut Vec<(Index, Bytes)>,
     ) -> Result<Applied, StoreFault> {
         self.poll_writer()?;
+        self.view.examiner().store_standing(&self.disk)?;
         let batch = Batch::decode(&self.view, entries, self.applied().last)?;
         let skipped = batch.skipped;
         let mut state = self.view.lock_mut()?;
@@ -218,6 +220,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         self.join_writer()?;
         if restored.meta.last.index > self.applied().last.index {
             let state = check_content(&self.view, &restored.meta, State::load(&restored.content))?;
+            self.view.examiner().before_install(&self.disk)?;
             let stored = checkpoint::store(&self.disk, &restored.content);
             self.record_write(
                 stored.map(|()| (restored.meta.last, restored.content.len() as u64)),

@@ -8,7 +8,7 @@ use crate::entry::Operation;
 use crate::format::{LoadError, RUN_COMPATIBLE};
 use crate::replicated::Replicated;
 use crate::state::{State, check_conversion};
-use crate::trial::pending;
+use crate::trial::{TrialError, pending};
 use bytes::{Buf, Bytes};
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
@@ -76,19 +76,23 @@ pub fn check_log<A: Replicated>(
     if is_upgraded {
         return Ok(());
     }
-    match &mut snapshot {
-        Some(state) => try_migrations(state),
-        None => try_migrations(&mut *view.lock_mut().map_err(|poisoned| poisoned.to_string())?),
+    match &snapshot {
+        Some(state) => try_migrations(view, state),
+        None => try_migrations(view, &*view.lock().map_err(|poisoned| poisoned.to_string())?),
     }
 }
 
-fn try_migrations<A: Replicated>(state: &mut State<A>) -> Result<(), Advised<String>> {
+fn try_migrations<A: Replicated>(view: &View<A>, state: &State<A>) -> Result<(), Advised<String>> {
     if state.metadata.newest_type == 0 || pending::<A>(&state.metadata).is_empty() {
         return Ok(());
     }
-    A::trial(state).map(drop).map_err(|why| {
-        Advised::incompatible(format!("{why}. The data is intact; fix that, or roll back"))
-    })
+    match A::trial(state, &view.examiner().leases.take()) {
+        // The member can serve at the old version. The cluster's own trial withholds the upgrade, and says why.
+        Ok(()) | Err(TrialError::Unavailable(_)) => Ok(()),
+        Err(TrialError::Failed(why)) => {
+            Err(Advised::incompatible(format!("{why}. The data is intact; fix that, or roll back")))
+        }
+    }
 }
 
 /// Reads a snapshot as a stream.

@@ -2,13 +2,15 @@
 
 use crate::advice::Advised;
 use crate::application::Application;
-use crate::backup::{Content, Loaded};
+use crate::backup::{BackupCall, Content, Loaded};
 use crate::cursor::{Cursor, Input};
 use crate::format::LoadError;
+use crate::lease::Lease;
 use crate::machine::Durable;
 use crate::protocol::Protocol;
 use crate::state::State;
-use crate::trial::Trial;
+use crate::store::settings::StoreSettings;
+use crate::trial::TrialError;
 use crate::view::View;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
@@ -23,7 +25,7 @@ pub(crate) trait Stored: Protocol {
     /// Verifies and decodes a backup.
     fn load_backup(file: Box<dyn Input>) -> Result<Loaded<Self>, LoadError>;
     /// Tries the pending migrations without changing the state.
-    fn trial(state: &mut State<Self>) -> Trial;
+    fn trial(state: &State<Self>, lease: &Lease) -> Result<(), TrialError>;
 }
 
 /// A state that a host can replicate: any [`Application`], or [`OnDisk`](crate::store::OnDisk) for a
@@ -40,25 +42,29 @@ pub trait Replicated: Protocol + Stored {
     #[doc(hidden)]
     type Preview: StateMachine<View = View<Self>>;
 
-    /// True if a member waits for a failing state machine to recover, instead of stopping after some time.
+    /// True if the user's code also stores the state. It may then fail, or run at any time.
     #[doc(hidden)]
-    const OUTLASTS_FAULTS: bool;
+    const IS_DATABASE: bool;
 
     /// Opens the state machine in a locked data directory.
     #[doc(hidden)]
-    fn open_machine(disk: &RealDisk) -> Result<Self::Machine, Advised<StoreFault>>;
+    fn open_machine(
+        disk: &RealDisk,
+        settings: &StoreSettings,
+    ) -> Result<Self::Machine, Advised<StoreFault>>;
 
     /// `overlay` covers `disk`.
     #[doc(hidden)]
     fn open_preview(
         disk: &RealDisk,
         overlay: Overlay<RealDisk>,
+        settings: &StoreSettings,
     ) -> Result<Self::Preview, Advised<StoreFault>>;
 
     /// Writes a verified backup to an empty file, and returns its last entry. `WouldBlock` means that the state cannot
     /// be read now.
     #[doc(hidden)]
-    fn write_backup(view: &View<Self>, file: &RealFile) -> io::Result<LogId>;
+    fn write_backup(view: &View<Self>, file: &RealFile, call: &BackupCall) -> io::Result<LogId>;
 }
 
 impl<A: Application> Stored for A {
@@ -74,8 +80,8 @@ impl<A: Application> Stored for A {
         Ok((Self::load_snapshot(&mut file)?, content))
     }
 
-    fn trial(state: &mut State<Self>) -> Trial {
-        State::trial(state)
+    fn trial(state: &State<Self>, _: &Lease) -> Result<(), TrialError> {
+        state.prepare_trial()().map(drop)
     }
 }
 
@@ -84,20 +90,24 @@ impl<A: Application> Replicated for A {
     type Machine = Durable<A, RealDisk>;
     type Preview = Durable<A, Overlay<RealDisk>>;
 
-    const OUTLASTS_FAULTS: bool = false;
+    const IS_DATABASE: bool = false;
 
-    fn open_machine(disk: &RealDisk) -> Result<Self::Machine, Advised<StoreFault>> {
+    fn open_machine(
+        disk: &RealDisk,
+        _: &StoreSettings,
+    ) -> Result<Self::Machine, Advised<StoreFault>> {
         Durable::open_advised(disk.clone())
     }
 
     fn open_preview(
         _: &RealDisk,
         overlay: Overlay<RealDisk>,
+        _: &StoreSettings,
     ) -> Result<Self::Preview, Advised<StoreFault>> {
         Durable::open_advised(overlay)
     }
 
-    fn write_backup(view: &View<Self>, file: &RealFile) -> io::Result<LogId> {
+    fn write_backup(view: &View<Self>, file: &RealFile, _: &BackupCall) -> io::Result<LogId> {
         let write = || {
             let written = view.export(&mut Cursor::new(file, 0))?;
             let last = written.last;

@@ -2,12 +2,13 @@
 
 use crate::application::Context;
 use crate::entry::{self, Initial, Operation, Request};
+use crate::examiner::{Kind, Work};
 use crate::hash::{named_hash, named_hash_without, state_hash};
 use crate::protocol::Protocol;
 use crate::requests::{Record, Requests};
 use crate::schema::Schema;
-use crate::trial::Trial;
 use crate::value::Value;
+use crate::verdict::Verdict;
 use crate::version::version_of;
 use crate::{cbor, defaults};
 use bytes::Bytes;
@@ -29,7 +30,7 @@ const DEFAULTS_MAX: usize = 10;
 pub(crate) struct Metadata {
     pub(crate) applied: LogId,
     pub(crate) time: Micros,
-    /// A running hash of the applied entries, and of the state at each comparison.
+    /// A running hash of the applied entries, and of the state at each comparison of an earlier release.
     pub(crate) digest: u128,
     /// The newest entry type that a build must support. It is zero until the first command.
     pub(crate) newest_type: u16,
@@ -114,15 +115,7 @@ impl CapturedHash {
         Self(Arc::new(LazyLock::new(Box::new(hash))))
     }
 
-    /// Starts the computation on another thread.
-    pub(crate) fn started(self) -> Self {
-        let shared = self.clone();
-        // If no thread can be started, the comparison computes the hash.
-        drop(std::thread::Builder::new().name("hash".into()).spawn(move || shared.get()));
-        self
-    }
-
-    /// `None` if a database could not be read.
+    /// `None` if the export of a database has failed, or has not ended yet.
     pub(crate) fn get(&self) -> Option<u64> {
         **self.0
     }
@@ -160,10 +153,10 @@ pub(crate) trait Executor<A: Protocol> {
         at: &Context,
     ) -> Result<Effect, Halt>;
     fn migrate(&mut self, app: &mut A, at: &Context) -> Result<(), Halt>;
-    /// Starts to hash the state, or returns `None` if that follows the batch.
+    /// Captures the state for a hash, or returns `None` if that follows the batch.
     fn capture(&mut self, app: &A, hash: fn(&A) -> u64) -> Option<CapturedHash>;
-    /// Tries the pending migrations, or returns `None` if that follows the batch.
-    fn trial(&mut self, state: &State<A>) -> Option<Trial>;
+    /// Captures the state for a trial, or returns `None` if that follows the batch.
+    fn trial(&mut self, state: &State<A>) -> Option<Work>;
 }
 
 /// What an entry did to the application's state.
@@ -171,7 +164,10 @@ pub(crate) enum Effect {
     None,
     Executed(Context),
     Replaced,
-    Tried(Trial),
+    /// It has not changed it, but asks for this work in the background.
+    Examined(Kind, Work),
+    /// It has the verdict on the capture at this index.
+    Judged(Index, Verdict),
 }
 
 /// True if a build with the `earlier` types, which lack some fields that hold their default, gives the command this hash.
@@ -257,16 +253,11 @@ impl<A: Protocol> State<A> {
             }
             Operation::Upgrade(schema) => effect = self.upgrade(entry, needs, schema, executor)?,
             Operation::NamedCapture(fingerprint) => {
-                // Before its migration, a new field may differ between the members.
-                let is_own = fingerprint == self.own.fingerprint;
-                let takes_part = is_own
-                    && self.types.recorded.as_ref().is_some_and(|it| it.fingerprint == fingerprint);
-                if is_own && !takes_part {
-                    effect = executor.trial(self).map_or(Effect::None, Effect::Tried);
-                }
-                self.extension.captured =
-                    takes_part.then(|| executor.capture(&self.app, named_hash)).flatten();
-                (self.types.captured_at, self.extension.is_hashed) = (entry.id.index, true);
+                effect = self.capture(entry.id.index, fingerprint, executor);
+            }
+            Operation::Verdict(at, verdict) => {
+                self.extension.captured.take_if(|_| at == self.types.captured_at);
+                effect = Effect::Judged(at, verdict);
             }
             // Equal states leave the digest alone, so that a build with other types can replay the comparison.
             Operation::NamedCompare((at, expected)) => {
@@ -304,6 +295,26 @@ impl<A: Protocol> State<A> {
         }
         self.metadata.newest_type = self.metadata.newest_type.max(needs);
         Ok((result.unwrap_or_else(|| entry::reply(&())), effect))
+    }
+
+    /// A member with this fingerprint hashes its state if the cluster has the same one, and otherwise tries the upgrade.
+    fn capture(&mut self, at: Index, fingerprint: u64, executor: &mut impl Executor<A>) -> Effect {
+        self.types.captured_at = at;
+        self.extension.is_hashed = true;
+        self.extension.captured = None;
+        if fingerprint != self.own.fingerprint {
+            return Effect::None;
+        }
+        // Before its migration, a new field may differ between the members.
+        if self.types.recorded.as_ref().is_none_or(|it| it.fingerprint != fingerprint) {
+            return executor
+                .trial(self)
+                .map_or(Effect::None, |it| Effect::Examined(Kind::Trial, it));
+        }
+        self.extension.captured = executor.capture(&self.app, named_hash);
+        self.extension.captured.clone().map_or(Effect::None, |hash| {
+            Effect::Examined(Kind::Hash, Box::new(move |_| Ok(hash.into())))
+        })
     }
 
     /// Invariant: each migration runs once, at the same index on all members.

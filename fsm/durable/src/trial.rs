@@ -17,6 +17,16 @@ use std::time::Duration;
 /// The hash of the migrated state, or why there is none.
 pub type Trial = Result<u64, String>;
 
+/// Why a trial has no hash. The text continues "cannot upgrade, because", and ends with the remedy.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TrialError {
+    /// The migration has not had its chance, so this says nothing about the build.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}; deploy a fix, or roll back")]
+    Failed(String),
+}
+
 /// The versions that this build has yet to migrate to.
 pub(crate) fn pending<A: Protocol>(metadata: &Metadata) -> RangeInclusive<u16> {
     version_of(metadata.newest_type).unwrap_or(0) + 1..=A::VERSION
@@ -52,17 +62,24 @@ pub(crate) fn migrate<A: Application>(mut copy: A, metadata: &Metadata, depth_ma
 }
 
 impl<A: Application> State<A> {
-    pub(crate) fn trial(&self) -> Trial {
+    /// Captures the state, and returns the remaining work of a trial, which needs no lock.
+    pub(crate) fn prepare_trial(&self) -> Box<dyn FnOnce() -> Result<u64, TrialError> + Send> {
+        let copy = self.app.cheap_clone();
         if pending::<A>(&self.metadata).is_empty() {
-            return Ok(named_hash(&self.app));
+            let Some(copy) = copy else {
+                let hash = named_hash(&self.app);
+                return Box::new(move || Ok(hash));
+            };
+            return Box::new(move || Ok(named_hash(&copy)));
         }
-        let copy = match self.app.cheap_clone() {
-            Some(copy) => Ok(copy),
-            None => value::encode_within(&self.app, false, self.depth_max)
-                .and_then(|bytes| value::decode(&bytes)),
-        };
-        let copy = copy.map_err(|why| format!("the state cannot be copied: {why}"))?;
-        migrate(copy, &self.metadata, self.depth_max)
+        let metadata = self.metadata.clone();
+        let depth_max = self.depth_max;
+        let captured = copy.ok_or_else(|| value::encode_within(&self.app, false, depth_max));
+        Box::new(move || {
+            let copy = captured.or_else(|encoded| value::decode(&encoded?));
+            let copy = copy.map_err(|why| format!("the state cannot be copied: {why}"));
+            copy.and_then(|copy| migrate(copy, &metadata, depth_max)).map_err(TrialError::Failed)
+        })
     }
 }
 
@@ -74,7 +91,7 @@ pub fn judge(trials: &[(String, Trial)], is_compared: bool) -> Result<(), Unsupp
     for (member, trial) in trials {
         let (first, expected) = &trials[0];
         let problem = match trial {
-            Err(why) => format!("cannot upgrade, because {why}; deploy a fix, or roll back"),
+            Err(why) => format!("cannot upgrade, because {why}"),
             Ok(_) if is_compared && trial != expected => format!(
                 "would have another state than {first} after the upgrade. Check that `apply` uses no new field or \
                  behavior before `Context::version` has reached the new version, and that `migrate` is deterministic. \
@@ -85,39 +102,4 @@ pub fn judge(trials: &[(String, Trial)], is_compared: bool) -> Result<(), Unsupp
         return Err(Unsupported { member: member.clone(), problem });
     }
     Ok(())
-}
-
-/// The hash to propose for a comparison of databases, given the members' hashes. `is_majority` gets the positions of some.
-/// Returns `None` if the comparison must be repeated, because members without a hash could decide it.
-///
-/// A member that has lost its hash in a restart counts as having the proposed one. Invariant: it never gives a member's
-/// hash a majority. So the proposed hash has a majority already, or is that of no member.
-#[must_use]
-pub fn expected_hash(
-    hashes: &[Option<u64>],
-    is_majority: impl Fn(&[usize]) -> bool,
-) -> Option<u64> {
-    let has_majority = |counts: &dyn Fn(Option<u64>) -> bool| {
-        is_majority(&Vec::from_iter((0..hashes.len()).filter(|member| counts(hashes[*member]))))
-    };
-    let shared =
-        hashes.iter().flatten().copied().find(|one| has_majority(&|hash| hash == Some(*one)));
-    let is_decided = !hashes.contains(&None) && has_majority(&|_| true);
-    shared.or_else(|| (0..).find(|unused| !hashes.contains(&Some(*unused))).filter(|_| is_decided))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::expected_hash;
-
-    #[test]
-    fn a_member_without_a_hash_joins_only_an_existing_majority() {
-        let of_three = |hashes: &[Option<u64>]| expected_hash(hashes, |members| members.len() >= 2);
-        assert_eq!(of_three(&[Some(7), Some(8), Some(8)]), Some(8));
-        assert_eq!(of_three(&[Some(7), None, Some(7)]), Some(7));
-        assert_eq!(of_three(&[Some(0), Some(1), Some(3)]), Some(2));
-        assert_eq!(of_three(&[Some(0), Some(1), None]), None);
-        assert_eq!(of_three(&[Some(7)]), None);
-        assert_eq!(of_three(&[Some(7), None, None]), None);
-    }
 }

@@ -2,21 +2,20 @@
 
 use crate::application::Context;
 use crate::entry;
+use crate::examiner::Examiner;
 use crate::protocol::Protocol;
 use crate::schema::Schema;
 use crate::state::{Metadata, State};
-use crate::trial::Trial;
+use crate::turnstile::{Closed, Turnstile};
 use crate::version::Unsupported;
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::types::{Index, Membership};
-use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::{Mutex, MutexGuard, TryLockError};
+use std::time::Duration;
 use thiserror::Error;
-
-/// Every member may start a trial at the same time, so several are remembered.
-const TRIALS_MAX: usize = 16;
 
 /// `apply` panicked, so the state in memory may hold part of a command.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Error)]
@@ -39,20 +38,16 @@ pub struct Summary {
     pub newest_type: u16,
     /// The size of the last checkpoint, or of the last export of a database.
     pub checkpoint_bytes: u64,
-    /// True if the digest covers the current state.
+    /// True if the members have compared the current state.
     pub is_compared: bool,
     /// Why this build cannot apply the next entry.
     pub unsupported: Option<String>,
-    /// Why the cluster does not move to this build, although every member runs it.
+    /// Why the cluster does not move to this build, although every member that is up runs it.
     pub withheld: Option<Unsupported>,
     /// The index of the last applied entry.
     pub applied: Index,
     /// It exceeds `applied` while a reopened store replays the log.
     pub highest_applied: Index,
-    /// The results of the latest trials, by the index of their entry.
-    pub trials: BTreeMap<Index, Trial>,
-    /// The index of the last capture of a database, and its hash once the export has ended.
-    pub export_hash: Option<(Index, Option<Trial>)>,
     groups_index: u64,
     pub(crate) own: Arc<Schema>,
     pub(crate) recorded: Option<Arc<Schema>>,
@@ -91,6 +86,27 @@ impl SharedSummary {
     }
 }
 
+/// Exclusive access to the state.
+pub(crate) struct WriteGuard<'a, A> {
+    state: RwLockWriteGuard<'a, State<A>>,
+    /// It is dropped after the lock.
+    _closed: Closed<'a>,
+}
+
+impl<A> Deref for WriteGuard<'_, A> {
+    type Target = State<A>;
+
+    fn deref(&self) -> &State<A> {
+        &self.state
+    }
+}
+
+impl<A> DerefMut for WriteGuard<'_, A> {
+    fn deref_mut(&mut self) -> &mut State<A> {
+        &mut self.state
+    }
+}
+
 /// Reads the local replica's state, which may lag behind the leader's.
 pub struct View<A> {
     /// Invariant: a panic in `apply` poisons this lock, and the application's state is neither read
@@ -99,6 +115,8 @@ pub struct View<A> {
     /// Invariant: observers are added and called under the lock of the state, so none misses a command.
     observers: Arc<Mutex<Vec<Box<dyn Observer>>>>,
     summary: SharedSummary,
+    turnstile: Arc<Turnstile>,
+    examiner: Examiner,
 }
 
 impl<A> Clone for View<A> {
@@ -107,6 +125,8 @@ impl<A> Clone for View<A> {
             state: Arc::clone(&self.state),
             observers: Arc::clone(&self.observers),
             summary: self.summary.clone(),
+            turnstile: Arc::clone(&self.turnstile),
+            examiner: self.examiner.clone(),
         }
     }
 }
@@ -179,12 +199,18 @@ impl<A: Protocol> View<A> {
         std::mem::replace(&mut self.summary_mut().withheld, why)
     }
 
-    pub(crate) fn record_trial(&self, at: Index, trial: Trial) {
-        let trials = &mut self.summary_mut().trials;
-        trials.insert(at, trial);
-        if trials.len() > TRIALS_MAX {
-            trials.pop_first();
-        }
+    /// This member's part of the comparisons and trials.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn examiner(&self) -> &Examiner {
+        &self.examiner
+    }
+
+    /// True while commands are being applied, or wait for a reader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_applying(&self) -> bool {
+        self.turnstile.is_closed()
     }
 
     /// True until the initial state is recorded or a command is applied.
@@ -213,6 +239,17 @@ impl<A: Protocol> View<A> {
         Ok(f(self.can_serve(&state).then_some(&state.app)))
     }
 
+    /// Like [`View::try_read_open`], but `f` also gets `None` if the state stays locked for this long.
+    #[doc(hidden)]
+    pub fn try_read_within<R>(
+        &self,
+        within: Duration,
+        f: impl FnOnce(Option<&A>) -> R,
+    ) -> Result<R, Poisoned> {
+        let state = self.turnstile.pass(within, || self.lock()).transpose()?;
+        Ok(f(state.as_deref().filter(|state| self.can_serve(state)).map(|state| &state.app)))
+    }
+
     /// Invariant: reads never go back, even if a reopened store has lost entries that were not synced.
     pub(crate) fn can_serve(&self, state: &State<A>) -> bool {
         state.app.is_open() && state.metadata.applied.index >= self.summary_mut().highest_applied
@@ -231,7 +268,13 @@ impl<A: Protocol> View<A> {
 
     pub(crate) fn new(state: State<A>) -> Self {
         let state = Arc::new(RwLock::new(state));
-        let view = Self { state, observers: Arc::default(), summary: SharedSummary::default() };
+        let view = Self {
+            state,
+            observers: Arc::default(),
+            summary: SharedSummary::default(),
+            turnstile: Arc::default(),
+            examiner: Examiner::default(),
+        };
         view.summarize(&view.state.read().unwrap_or_else(PoisonError::into_inner));
         view
     }
@@ -255,7 +298,6 @@ impl<A: Protocol> View<A> {
             summary.recorded = types.recorded.clone().map(Arc::new);
         }
         if summary.is_current() {
-            summary.trials.clear();
             summary.withheld = None;
         }
         // Without a checkpoint, the floor is only known to be within the snapshot.
@@ -274,13 +316,16 @@ impl<A: Protocol> View<A> {
         self.state.read().map_err(|_| Poisoned)
     }
 
-    pub(crate) fn lock_mut(&self) -> Result<RwLockWriteGuard<'_, State<A>>, Poisoned> {
-        self.state.write().map_err(|_| Poisoned)
+    pub(crate) fn lock_mut(&self) -> Result<WriteGuard<'_, A>, Poisoned> {
+        let guard = self.lock_to_discard();
+        if self.state.is_poisoned() { Err(Poisoned) } else { Ok(guard) }
     }
 
     /// Locks the state even after a panic, to close or replace it.
-    pub(crate) fn lock_to_discard(&self) -> RwLockWriteGuard<'_, State<A>> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn lock_to_discard(&self) -> WriteGuard<'_, A> {
+        let closed = self.turnstile.close();
+        let state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        WriteGuard { state, _closed: closed }
     }
 
     pub(crate) fn replace(&self, state: State<A>) {

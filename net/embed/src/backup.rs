@@ -4,11 +4,15 @@ use crate::builder::Builder;
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
 use holdfast_consensus::LogId;
+use holdfast_durable::internal::{BackupCall, write_first_backup};
 use holdfast_durable::replicated::Replicated;
+use holdfast_durable::store::{RealDisk, Store};
 use holdfast_env::{self as env, clock};
 use holdfast_host::{HostError, restore};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
 /// The position of an entry in the log. Of two members of a cluster, the one with the greater last position is more up
@@ -42,35 +46,77 @@ impl<A: Replicated> Host<A> {
     ///
     /// # Errors
     /// [`ErrorKind::Unavailable`] without a quorum, and [`ErrorKind::Storage`] if the file cannot be written.
-    /// [`ErrorKind::Invalid`] if the cluster has additional Raft groups, which a backup would omit.
+    /// [`ErrorKind::Invalid`] if the cluster has additional Raft groups, which a backup would omit, or if
+    /// [its import](Store::VERIFY_BACKUPS) fails.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<LogPosition, Error> {
-        let (path, view) = (path.as_ref().to_owned(), self.inner.view().clone());
+        let path = path.as_ref().to_owned();
+        let view = self.inner.view().clone();
         self.catch_up().await?;
-        blocking(move || {
-            let failed = |kind, why| {
-                Error::new(kind, format!("cannot write the backup {}: {why}", path.display()))
-            };
-            let name = path.file_name().and_then(OsStr::to_str);
-            let name = name.ok_or_else(|| {
-                failed(ErrorKind::Invalid, "give a file name in UTF-8".to_owned())
-            })?;
-            let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-            env::open_disk(parent.unwrap_or(Path::new(".")))
-                .and_then(|disk| restore::export(&view, &disk, name, clock::random_u64()?))
-                .map_err(|error| match error.kind() {
-                    io::ErrorKind::Unsupported | io::ErrorKind::InvalidData => {
-                        failed(ErrorKind::Invalid, error.to_string()).caused_by(error)
-                    }
-                    io::ErrorKind::WouldBlock => failed(ErrorKind::Unavailable, error.to_string()),
-                    _ => failed(
-                        ErrorKind::Storage,
-                        format!("{error}; choose a file in a writable directory with free space"),
-                    )
-                    .caused_by(error),
-                })
-        })
-        .await
+        let call = BackupCall::default();
+        let _abandon = AbandonOnDrop(Arc::clone(&call.is_abandoned));
+        let written = blocking(move || {
+            write_to(&path, |disk, name, nonce| {
+                restore::export(&view, disk, name, &BackupCall { nonce, ..call })
+            })
+        });
+        tokio::select! {
+            biased;
+            written = written => written,
+            error = self.ended(), if A::IS_DATABASE => Err(error),
+        }
     }
+}
+
+/// Ends the export for a call that was cancelled.
+struct AbandonOnDrop(Arc<AtomicBool>);
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Writes a backup of a database that is not replicated yet, so that a new cluster can start from it with
+/// [`Builder::restore_from`]. It calls [`Store::export`] with the reader, and blocks until the file is durable.
+///
+/// The data must have the layout of [`Store::VERSION`], because the cluster starts at that version and runs no migration.
+/// Every initial member needs a copy of the same file.
+///
+/// # Errors
+/// [`ErrorKind::Storage`] if the export fails, or the file cannot be written.
+pub fn create_backup<S: Store>(reader: S::Reader, path: impl AsRef<Path>) -> Result<(), Error> {
+    let written = write_to(path.as_ref(), |disk, name, nonce| {
+        restore::replace_with(disk, name, nonce, |file| {
+            write_first_backup::<S>(reader, file, nonce)
+        })
+    });
+    written.map(drop)
+}
+
+/// `write` gets the directory, the name of the file, and a random number.
+fn write_to(
+    path: &Path,
+    write: impl FnOnce(&RealDisk, &str, u64) -> io::Result<LogId>,
+) -> Result<LogId, Error> {
+    let failed =
+        |kind, why| Error::new(kind, format!("cannot write the backup {}: {why}", path.display()));
+    let name = path.file_name().and_then(OsStr::to_str);
+    let name =
+        name.ok_or_else(|| failed(ErrorKind::Invalid, "give a file name in UTF-8".to_owned()))?;
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    env::open_disk(parent.unwrap_or(Path::new(".")))
+        .and_then(|disk| write(&disk, name, clock::random_u64()?))
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported | io::ErrorKind::InvalidData => {
+                failed(ErrorKind::Invalid, error.to_string()).caused_by(error)
+            }
+            io::ErrorKind::WouldBlock => failed(ErrorKind::Unavailable, error.to_string()),
+            _ => failed(
+                ErrorKind::Storage,
+                format!("{error}; choose a file in a writable directory with free space"),
+            )
+            .caused_by(error),
+        })
 }
 
 impl Builder {

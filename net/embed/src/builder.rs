@@ -2,10 +2,12 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::host::Host;
+use holdfast_durable::internal::StoreSettings;
 use holdfast_durable::replicated::Replicated;
 use holdfast_host::config::Timing;
 use holdfast_host::internal::{FrontEnd, Listener, address_of};
 use holdfast_host::peer::auth::Token;
+use std::any::Any;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -93,9 +95,17 @@ impl Builder {
     }
 
     /// The time between two comparisons of the members' states. The default is 10 seconds, and [`Duration::MAX`] turns
-    /// them off. It is at least one second per megabyte of state. The leader's setting counts.
+    /// them off. It is at least one second per megabyte of state. The leader's setting counts, but a member also starts
+    /// a comparison after it has restarted or installed a snapshot.
     pub fn compare_states(self, interval: Duration) -> Self {
         Self { inner: self.inner.compare_states(interval), ..self }
+    }
+
+    /// A value for [`Store::open`](crate::Store::open), which gets it from
+    /// [`Directory::settings`](crate::store::Directory::settings). It is for this member's own settings, such as the size
+    /// of a cache, and must not change what a command does.
+    pub fn store_settings(self, settings: impl Any + Send + Sync) -> Self {
+        Self { inner: self.inner.store_settings(StoreSettings::new(settings)), ..self }
     }
 
     /// Starts a member whose peers connect to `peers`. It returns once the directory is open; [`Host::ready`] waits for

@@ -14,6 +14,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// How long a thread of the blocking pool waits for the state, before it is released and the read is tried again.
+const LOCK_WAIT: Duration = Duration::from_millis(50);
+/// A stop waits at least this long for the user's code, whatever the timeout of the calls.
+const STOP_WAIT: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
     /// The host and the term that the current task runs for.
@@ -133,7 +137,10 @@ impl<A: Replicated> Host<A> {
             };
             if call.remaining() <= RETRY_DELAY {
                 let cause = self.inner.status().not_ready();
-                let cause = cause.as_deref().unwrap_or("it is being reopened");
+                let cause = cause.as_deref().unwrap_or(match self.inner.view().is_applying() {
+                    true => "the read timed out behind a slow reader or command",
+                    false => "it is being reopened",
+                });
                 let message = format!("the state cannot be read now: {cause}");
                 return Err(Error::new(ErrorKind::Unavailable, message));
             }
@@ -141,7 +148,9 @@ impl<A: Replicated> Host<A> {
         }
     }
 
-    /// Runs a reader on a blocking thread, or returns it while the state is being reopened.
+    /// Runs a reader on a blocking thread, or returns it while the state is locked or being reopened.
+    ///
+    /// Invariant: a call that has ended holds no thread, unless its reader has started.
     async fn try_read<R: Send + 'static, F: FnOnce(&A) -> R + Send + 'static>(
         &self,
         reader: F,
@@ -150,7 +159,7 @@ impl<A: Replicated> Host<A> {
         let ((starts, mut started), view) = (oneshot::channel(), self.inner.view().clone());
         let read = move || {
             // The reader runs only if this call still waits for it.
-            view.try_read_open(|state| {
+            view.try_read_within(LOCK_WAIT.min(within), |state| {
                 starts.send(()).ok().map(|()| match state {
                     Some(state) => Ok(reader(state)),
                     None => Err(reader),
@@ -181,9 +190,23 @@ impl<A: Replicated> Host<A> {
     /// Stops this member, and waits until its directory is released. A leader hands over first.
     ///
     /// # Errors
-    /// As [`Host::stopped`].
+    /// As [`Host::stopped`]. [`ErrorKind::Unknown`] if your own code still runs after the timeout, which is at least ten
+    /// seconds here. The member has then left its cluster, and releases its directory when that code returns.
     pub async fn stop(&self) -> Result<(), Error> {
-        self.inner.stop().await.map_err(|error| self.stop_error(&error))
+        loop {
+            if let Ok(stopped) = env::timeout(self.timeout.max(STOP_WAIT), self.inner.stop()).await
+            {
+                return stopped.map_err(|error| self.stop_error(&error));
+            }
+            if A::IS_DATABASE || self.inner.view().is_applying() {
+                let message = format!(
+                    "{} is stopping, but a command, a reader or a method of its store has not returned; call this again \
+                     to keep waiting, or end the process, which loses nothing",
+                    self.name()
+                );
+                return Err(Error::new(ErrorKind::Unknown, message).idempotent());
+            }
+        }
     }
 
     /// Waits until this member has stopped. Returns `Ok` after [`Host::stop`], or after its removal from the cluster.

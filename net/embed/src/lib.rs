@@ -18,7 +18,7 @@
 //! | change the type of the state | [`App::VERSION`], [`App::migrate`], [`Context::version`] |
 //! | change the members | [`Host::join`], [`Host::remove`], [`Host::replace`], [`Host::transfer`] |
 //! | survive a disaster | [`Host::backup`], [`Builder::restore_from`], [`Builder::recover`] |
-//! | monitor a member | [`Host::status`], [`Host::metrics`] |
+//! | monitor a member | [`Host::status`], [`Host::wait_for_status`], [`Host::metrics`] |
 //!
 //! # Features
 //!

@@ -1,6 +1,7 @@
 //! The status and the metrics of a member.
 
-use crate::host::Host;
+use crate::error::Error;
+use crate::host::{Host, RETRY_DELAY};
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_durable::internal::version_of;
@@ -28,7 +29,7 @@ pub struct Status {
     /// The [`App::VERSION`](crate::App::VERSION) that the cluster has moved to. `None` before its first call, and while it still uses the
     /// encoding of Holdfast 0.1.3, in which types must not change.
     pub version: Option<u16>,
-    /// Why the cluster keeps its version, although every member runs this build. It serves meanwhile, and can be rolled
+    /// Why the cluster keeps its version, although every member that is up runs this build. It serves meanwhile, and can be rolled
     /// back.
     pub upgrade_withheld: Option<String>,
     /// The nodes that were last seen in another cluster which shares a member's name with this one.
@@ -141,6 +142,30 @@ impl<A: Replicated> Host<A> {
         let summary = self.inner.view().summary();
         let upgrade_withheld = summary.withheld.as_ref().map(ToString::to_string);
         Status { version: summary.version(), upgrade_withheld, ..Status::of(self.inner.core()) }
+    }
+
+    /// Waits, without a timeout, for a status that satisfies the predicate, and returns it. It may miss a status that
+    /// lasts only briefly.
+    ///
+    #[doc = example!("wait_for_status")]
+    ///
+    /// # Errors
+    /// This member has stopped.
+    pub async fn wait_for_status(
+        &self,
+        mut predicate: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, Error> {
+        loop {
+            let is_ending = self.inner.status().is_ending();
+            let status = self.status();
+            if predicate(&status) {
+                return Ok(status);
+            } else if is_ending {
+                return Err(self.ended().await);
+            }
+            // A status also changes with the time and the connections, of which no event tells.
+            holdfast_env::sleep(RETRY_DELAY).await;
+        }
     }
 
     /// This member's metrics in the Prometheus text format, for your own endpoint. They include `holdfast_ready`,

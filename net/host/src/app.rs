@@ -5,20 +5,22 @@ use crate::group::{Group, GroupError};
 use crate::handle::Handle;
 use crate::host::Host;
 use crate::host_core::HostCore;
+use crate::membership::AppliedLearners;
 use crate::proposer::{Proposer, barrier, committed};
 use crate::question::{Answer, Question};
-use crate::registry::{Pending, Registry};
+use crate::registry::{Pending, Registry, Unfit};
 use crate::runner::RealLog;
-use crate::upgrade::trial_at;
 use bytes::Bytes;
-use holdfast_consensus::Membership;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_durable::internal::{Advice, Advised, Announcement, Gate};
-use holdfast_durable::internal::{build, check_entry, check_log, required_to_join};
+use holdfast_consensus::traits::LogStore;
+use holdfast_consensus::{Index, MemberId, Membership};
+use holdfast_durable::internal::{Advice, Advised, Announcement, Finding, Gate, Progress, Trial};
+use holdfast_durable::internal::{build, can_be_asked, check_entry, check_log, required_to_join};
 use holdfast_durable::replicated::Replicated;
 use holdfast_durable::{App, Durable, View, decode_reply, encode, registry};
+use holdfast_env::Lane;
 use holdfast_log::RealDisk;
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
@@ -124,6 +126,17 @@ async fn read<A: App, R>(
 pub(crate) struct AppRegistry<A> {
     host: Weak<HostCore>,
     view: View<A>,
+    applied_learners: AppliedLearners,
+}
+
+/// Runs a hash or a trial. Its thread ends with it, and belongs to no pool that the user's code could exhaust.
+fn spawn_examination(kind: &'static str, job: Box<dyn FnOnce() + Send>) {
+    match Lane::dedicated(&format!("holdfast-{kind}"), 1) {
+        Ok(lane) => lane.run(kind, job, |()| ()),
+        Err(error) => {
+            tracing::warn!("this member abstains, because it cannot start a thread: {error}")
+        }
+    }
 }
 
 impl<A: Replicated> AppRegistry<A> {
@@ -132,8 +145,16 @@ impl<A: Replicated> AppRegistry<A> {
         host: &Arc<HostCore>,
         view: &View<A>,
         log: &RealLog,
+        disk: &RealDisk,
     ) -> Result<(), Advised<String>> {
-        host.set_registry(Self { host: Arc::downgrade(host), view: view.clone() });
+        let is_new = log.recovered().last.index == Index(0);
+        view.examiner().attach(disk, is_new, spawn_examination).map_err(|it| it.to_string())?;
+        let applied_learners = AppliedLearners::default();
+        host.set_registry(Self {
+            host: Arc::downgrade(host),
+            view: view.clone(),
+            applied_learners,
+        });
         host.peers.present(false, |me| me.build = build::<A>());
         let remembered = host.builds.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let peers =
@@ -143,6 +164,18 @@ impl<A: Replicated> AppRegistry<A> {
         let checked = Gate::new(view, peers.collect()).check_start();
         checked.map_err(|why| Advised { error: why.to_string(), advice })?;
         check_log(view, log)
+    }
+
+    /// Answers with the result of this member's work at an entry, once that is final.
+    fn when_done(&self, at: Index, answer: impl FnOnce(Option<Trial>) -> Answer) -> Answer {
+        if self.view.summary().applied < at {
+            return Answer::Later;
+        }
+        match self.view.examiner().progress(at) {
+            Progress::Running => Answer::Later,
+            Progress::Abstains => answer(None),
+            Progress::Done(result) => answer(Some(result)),
+        }
     }
 }
 
@@ -173,6 +206,28 @@ impl<A: Replicated> Registry for AppRegistry<A> {
         Some(holdfast_durable::internal::mark_diverged(disk, evidence))
     }
 
+    fn unfit_to_vote(&self, learner: MemberId, name: &str) -> Option<Unfit> {
+        let host = self.host.upgrade()?;
+        let runs = host.member_builds().into_iter().find(|it| it.member == learner)?.runs;
+        let is_too_old_to_ask = runs.is_some_and(|runs| !can_be_asked(&runs));
+        let applied = self.view.summary().applied;
+        if is_too_old_to_ask || self.applied_learners.includes(host, learner, applied) {
+            return None;
+        }
+        let why = format!(
+            "{name} has not applied the cluster's data yet; if that lasts, its own status says why"
+        );
+        Some(Unfit::Unknown(why))
+    }
+
+    fn finding(&self) -> Option<Finding> {
+        self.view.examiner().finding()
+    }
+
+    fn cancel_exports(&self) {
+        self.view.examiner().cancel();
+    }
+
     fn unsupported(&self) -> Option<String> {
         self.view.summary().unsupported
     }
@@ -180,7 +235,12 @@ impl<A: Replicated> Registry for AppRegistry<A> {
     fn answer(&self, question: Question) -> Option<Answer> {
         Some(match question {
             Question::Reads(entry) => Answer::Reads(check_entry::<A>(&entry)),
-            Question::Trial(at) => trial_at(&self.view, at),
+            Question::Trial(at) => self.when_done(at, Answer::Trial),
+            Question::Hash(at) => {
+                // A snapshot that is installed in between removes the hash.
+                let is_witness = self.view.examiner().is_witness();
+                self.when_done(at, |hash| Answer::Hash { hash, is_witness })
+            }
         })
     }
 

@@ -9,15 +9,15 @@ use crate::maintenance::maintain;
 use crate::peer::auth::Token;
 use crate::peer::{Listener, PeerAddress, is_loopback};
 use crate::plain;
-use crate::restore::BackupFile;
+use crate::restore::{BackupFile, OpenOptions};
 use crate::tls::Security;
 use crate::wording::FrontEnd;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Advised, Backup, announced};
+use holdfast_durable::internal::{Advised, Backup, StoreSettings, announced};
 use holdfast_durable::replicated::Replicated;
-use holdfast_log::{HomeOptions, RealDisk};
+use holdfast_log::RealDisk;
 use holdfast_socket::address::HostPort;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -45,6 +45,7 @@ pub struct Builder {
     compare_interval: Option<Duration>,
     front_end: FrontEnd,
     segment_bytes: u64,
+    store_settings: StoreSettings,
 }
 
 impl Builder {
@@ -64,6 +65,7 @@ impl Builder {
             compare_interval: None,
             front_end: FrontEnd::Host,
             segment_bytes: 16 << 20,
+            store_settings: StoreSettings::default(),
         }
     }
 
@@ -94,13 +96,20 @@ impl Builder {
         Self { backup: Some(path), ..self }
     }
 
+    /// The value that a store gets when it opens.
+    #[doc(hidden)]
+    pub fn store_settings(self, store_settings: StoreSettings) -> Self {
+        Self { store_settings, ..self }
+    }
+
     /// The existing data directory, for offline work.
     #[doc(hidden)]
-    pub fn directory(&self) -> Result<(RealDisk, HomeOptions), HostError> {
+    pub fn directory(&self) -> Result<(RealDisk, OpenOptions), HostError> {
         let dir = self.data_dir.display().to_string();
         let disk = holdfast_env::open_disk(&self.data_dir)
             .map_err(|error| HostError::Disk { dir, error })?;
-        Ok((disk, home_options(&self.name, self.segment_bytes).map_err(HostError::Random)?))
+        let home = home_options(&self.name, self.segment_bytes).map_err(HostError::Random)?;
+        Ok((disk, OpenOptions { home, store: self.store_settings.clone() }))
     }
 
     /// A secret that peers must prove to know. It does not encrypt their traffic.
@@ -175,8 +184,9 @@ impl Builder {
         address: SocketAddr,
         listener: Listener,
     ) -> Result<Host<A::Machine>, Advised<HostError>> {
-        let open = |disk: &RealDisk| {
-            let opened = A::open_machine(disk);
+        let store_settings = self.store_settings.clone();
+        let open = move |disk: &RealDisk| {
+            let opened = A::open_machine(disk, &store_settings);
             opened.map_err(|advised| advised.map(|fault| fault.to_string()))
         };
         let backup = self.backup.clone().filter(|_| self.bootstraps());
@@ -184,7 +194,8 @@ impl Builder {
         let compare_interval = self.compare_interval;
         let settings = self.validate(address).map_err(HostError::from)?;
         let settings = Settings { newest_type: announced::<A>(), ..settings };
-        let options = plain::Options { backup, outlasts_faults: A::OUTLASTS_FAULTS };
+        // A database fails in its own ways, so no error is known to be permanent.
+        let options = plain::Options { backup, outlasts_faults: A::IS_DATABASE };
         let host = plain::start(settings, options, listener, open, AppRegistry::install).await?;
         holdfast_env::spawn(maintain::<A>(
             Arc::clone(&host.core),
@@ -210,7 +221,7 @@ impl Builder {
         let settings = self.validate(address_of(&listener)?)?;
         let open = |disk: &RealDisk| open(disk).map_err(|error| error.to_string().into());
         let options = plain::Options::default();
-        let started = plain::start(settings, options, listener.into(), open, |_, _, _| Ok(()));
+        let started = plain::start(settings, options, listener.into(), open, |_, _, _, _| Ok(()));
         started.await.map_err(|advised| advised.error)
     }
 

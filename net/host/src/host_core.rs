@@ -11,12 +11,15 @@ use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
 use crate::question::Questions;
 use crate::registry::Registry;
+use crate::silence::Silence;
 use crate::tls::Security;
+use crate::upgrade::DueSince;
 use crate::wording::{Advice, FrontEnd};
-use holdfast_consensus::MemberId;
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::quorum::reached;
 use holdfast_consensus::replica::{Lag, ReplicaConfig, SnapshotPolicy};
+use holdfast_consensus::{MemberId, Membership};
 use holdfast_durable::internal::{Advice as Remedy, Advised};
 use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
@@ -27,7 +30,6 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use tokio::sync::Notify;
 
 /// Something that runs Raft groups: a [`Host`](crate::Host), or a node of `holdfast-net`.
 pub trait AsHost: Sync {
@@ -106,6 +108,11 @@ impl Settings {
         replica
     }
 
+    /// The longest configured one.
+    pub(crate) const fn election_timeout(&self) -> Duration {
+        Duration::from_millis(self.timing.election_max_ms)
+    }
+
     /// The options to open the directory of any group, with a random member id in case it is new.
     pub fn home(&self) -> io::Result<HomeOptions> {
         home_options(&self.name, self.segment_bytes)
@@ -147,8 +154,8 @@ pub struct HostCore {
     /// Includes the builds that an earlier process stored.
     pub(crate) builds: Mutex<Builds>,
     pub(crate) questions: Questions,
-    /// A call waits for the upgrade of the cluster.
-    pub(crate) upgrade_wanted: Notify,
+    pub(crate) silence: Silence,
+    pub(crate) upgrade_due: DueSince,
     /// The remedy of the error with which this host ends.
     remedy: OnceLock<Remedy>,
     /// Random for each start, so that request ids are unique across members and restarts.
@@ -174,7 +181,8 @@ impl HostCore {
             pending: Mutex::default(),
             builds: Mutex::new(builds),
             questions: Questions::default(),
-            upgrade_wanted: Notify::new(),
+            silence: Silence::default(),
+            upgrade_due: DueSince::default(),
             remedy: OnceLock::new(),
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),
@@ -204,6 +212,33 @@ impl HostCore {
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
         self.displacement().or_else(|| self.primary.state.dispute())
+    }
+
+    /// The id of this member, once its replica runs.
+    pub(crate) fn member(&self) -> Option<MemberId> {
+        Some(self.primary.state.get().replica.as_ref()?.member)
+    }
+
+    /// The latest configuration of group 0.
+    pub(crate) fn membership(&self) -> Membership {
+        self.primary
+            .state
+            .get()
+            .replica
+            .as_ref()
+            .map(|it| it.membership.clone())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn is_majority(&self, counts: impl Fn(MemberId) -> bool) -> bool {
+        let published = self.primary.state.get();
+        let weight = |member: MemberId| u64::from(counts(member));
+        published.replica.as_ref().is_some_and(|replica| reached(&replica.membership, weight) == 1)
+    }
+
+    /// True for this member, and for a connected one that accepts questions.
+    pub(crate) fn can_ask(&self, member: MemberId) -> bool {
+        self.member() == Some(member) || self.peers.accepts_admin(member)
     }
 
     /// Sets the registry. Call it once, before the replica starts.

@@ -25,6 +25,7 @@
 mod admin;
 mod app;
 mod builder;
+mod comparison;
 pub mod config;
 mod critical;
 mod error;
@@ -49,6 +50,7 @@ pub mod restore;
 #[doc(hidden)]
 pub mod rivals;
 mod runner;
+mod silence;
 mod startup;
 #[cfg_attr(not(feature = "tls"), path = "tls/disabled.rs")]
 pub mod tls;

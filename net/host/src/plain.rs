@@ -12,7 +12,7 @@ use crate::startup::Startup;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{LogId, Micros};
-use holdfast_durable::internal::{Advice, Advised};
+use holdfast_durable::internal::{Advice, Advised, Finding};
 use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
 use std::sync::Arc;
@@ -21,8 +21,12 @@ use tokio::sync::oneshot;
 /// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
 const CACHE_BYTES: usize = 4 << 20;
 
-type Prepare<M> =
-    fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog) -> Result<(), Advised<String>>;
+type Prepare<M> = fn(
+    &Arc<HostCore>,
+    &<M as StateMachine>::View,
+    &RealLog,
+    &RealDisk,
+) -> Result<(), Advised<String>>;
 
 /// What an application adds to the settings of its host.
 #[derive(Default)]
@@ -72,7 +76,7 @@ pub(crate) async fn start<M: StateMachine>(
                     .to_owned(),
             ));
         }
-        prepare(&startup.host, &machine.view(), home.home.log()).map_err(unopened)?;
+        prepare(&startup.host, &machine.view(), home.home.log(), &startup.disk).map_err(unopened)?;
         if send_view.send(machine.view()).is_err() {
             // The caller has cancelled the start.
             return Ok(());
@@ -120,8 +124,10 @@ async fn run<M: StateMachine>(
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
     let host = Arc::clone(&startup.host);
     let stopped = startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?;
-    let diverged =
-        stopped.divergence().and_then(|evidence| host.registry()?.diverged(&disk, evidence));
+    let diverged = host.registry().and_then(|registry| match registry.finding() {
+        Some(Finding::Diverged(evidence)) => registry.diverged(&disk, &evidence),
+        _ => registry.diverged(&disk, stopped.divergence()?),
+    });
     let closed = stopped.close(&disk);
     let Some(why) = diverged else { return closed };
     let error = HostError::Stopped(StopReason::NeedsOperator(why));

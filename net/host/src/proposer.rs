@@ -1,6 +1,6 @@
 //! Proposes the entries of an application in group 0: its initial state, its upgrades, its commands and comparisons of its state.
 
-use crate::admin::ask;
+use crate::admin::Survey;
 use crate::clock;
 use crate::error::CallError;
 use crate::handle::Handle;
@@ -12,7 +12,6 @@ use holdfast_consensus::capabilities::ADMIN_MESSAGE_MAX;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_consensus::quorum::reached;
 use holdfast_consensus::{Index, MemberId, Term};
 use holdfast_durable::application::RequestId;
 use holdfast_durable::internal::{self as entry, Gate, Reading, Rejection, can_be_asked};
@@ -95,47 +94,58 @@ impl<'a, A: Protocol> Proposer<'a, A> {
         let members = self.host.member_builds();
         let gate = self.gate_of(&members);
         let mut absent = Vec::new();
-        for mut positions in gate.other_builds() {
-            // The members take turns, so that a retry passes one that has stalled.
-            let turn = self.host.questions.next_turn() % positions.len();
-            positions.rotate_left(turn);
-            // During a replacement, two members have one name. The build of one may be unknown although it is connected.
-            let is_connected = |position: &&usize| {
-                let build = &members[**position];
-                build.runs.is_some() && self.host.peers.accepts_admin(build.member)
-            };
-            let (position, reading) = match positions.iter().find(is_connected) {
-                Some(position) => (*position, self.reading(&members[*position], entry).await?),
-                None => {
-                    absent.extend(positions.iter().map(|position| members[*position].member));
-                    (positions[0], Reading::Absent)
-                }
-            };
-            self.admitted(gate.check_reading(position, entry, reading))?;
+        for positions in gate.other_builds() {
+            let build = Vec::from_iter(positions.iter().map(|position| &members[*position]));
+            let (member, reading) = self.reading(&build, &absent, entry).await?;
+            if matches!(reading, Reading::Absent) {
+                absent.extend(build.iter().map(|it| it.member));
+            }
+            let position = positions.iter().find(|position| members[**position].member == member);
+            self.admitted(gate.check_reading(*position.unwrap_or(&positions[0]), entry, reading))?;
         }
-        self.require_majority_without(&absent)
-    }
-
-    pub(crate) fn require_majority_without(&self, absent: &[MemberId]) -> Result<(), CallError> {
-        match self.is_majority(|member| !absent.contains(&member)) {
+        match self.host.is_majority(|member| !absent.contains(&member)) {
             true => Ok(()),
             false => Err(CallError::Rejected(Refusal::Busy)),
         }
     }
 
-    pub(crate) fn is_majority(&self, counts: impl Fn(MemberId) -> bool) -> bool {
-        let published = self.host.primary.state.get();
-        let weight = |member: MemberId| u64::from(counts(member));
-        published.replica.as_ref().is_some_and(|replica| reached(&replica.membership, weight) == 1)
-    }
-
-    async fn reading(&self, build: &MemberBuild, entry: &Bytes) -> Result<Reading, CallError> {
-        if !build.runs.as_ref().is_some_and(can_be_asked) {
-            return Ok(Reading::Unanswerable);
+    /// The first answer from the members of one build, and who has given it. `absent` has the members of other builds
+    /// that have not read the entry.
+    ///
+    /// Invariant: a write waits for a silent member only if the others are no majority.
+    async fn reading(
+        &self,
+        build: &[&MemberBuild],
+        absent: &[MemberId],
+        entry: &Bytes,
+    ) -> Result<(MemberId, Reading), CallError> {
+        let host = self.host;
+        // During a replacement, two members have one name. The build of one may be unknown although it is connected.
+        let connected = build.iter().filter(|it| it.runs.is_some() && host.can_ask(it.member));
+        let (asked, too_old): (Vec<&MemberBuild>, Vec<_>) =
+            connected.partition(|it| it.runs.as_ref().is_some_and(can_be_asked));
+        if let ([], [first, ..]) = (&asked[..], &too_old[..]) {
+            return Ok((first.member, Reading::Unanswerable));
         }
-        match ask(self.host, build.member, Question::Reads(entry.clone()), self.remaining()).await {
-            Some(Answer::Reads(answer)) => Ok(Reading::Answered(answer)),
-            _ => Err(CallError::Rejected(Refusal::Busy)),
+        let can_stand_in = |member: MemberId| {
+            build.iter().all(|it| it.member != member)
+                && !absent.contains(&member)
+                && host.can_ask(member)
+                && !host.silence.covers(member)
+        };
+        let mut survey =
+            Survey::new(host, asked.iter().map(|it| it.member), Question::Reads(entry.clone()));
+        loop {
+            if let Some((member, Answer::Reads(answer))) = survey.answers().first_key_value() {
+                return Ok((*member, Reading::Answered(answer.clone())));
+            }
+            let is_silent = survey.awaited().all(|member| host.silence.covers(member));
+            if asked.is_empty() || is_silent && host.is_majority(can_stand_in) {
+                return Ok((build[0].member, Reading::Absent));
+            }
+            if self.remaining().is_zero() || !survey.advance().await {
+                return Err(CallError::Rejected(Refusal::Busy));
+            }
         }
     }
 
@@ -145,8 +155,8 @@ impl<'a, A: Protocol> Proposer<'a, A> {
         barrier(&self.host.primary, self.remaining()).await
     }
 
-    /// Invariant: the initial state is in the log before the first command. A call also waits for an upgrade that all
-    /// members are ready for, unless that is withheld or takes half of its time.
+    /// Invariant: the initial state is in the log before the first command. A call also waits briefly for an upgrade
+    /// that all members have just become ready for.
     pub(crate) async fn prepare(&self) -> Result<(), CallError> {
         if self.view.needs_initial() {
             let entry = self.current_gate().await?.preparation(self.host.request_id());
@@ -162,9 +172,9 @@ impl<'a, A: Protocol> Proposer<'a, A> {
         let patience = self.remaining() / 2;
         while self.is_upgrade_due()
             && self.view.summary().withheld.is_none()
+            && self.host.upgrade_due.is_recent()
             && self.remaining() > patience
         {
-            self.host.upgrade_wanted.notify_one();
             env::sleep(HANDSHAKE_POLL).await;
         }
         Ok(())
@@ -185,7 +195,19 @@ impl<'a, A: Protocol> Proposer<'a, A> {
 
     /// Returns the index of the trial.
     pub(crate) async fn propose_trial(&self) -> Result<Index, CallError> {
-        let command = self.gate().trial(self.host.request_id());
+        self.propose_for_index(self.gate().trial(self.host.request_id())).await
+    }
+
+    /// Returns the index at which the members hash their states.
+    pub(crate) async fn propose_capture(&self) -> Result<Index, CallError> {
+        let gate = self.current_gate().await?;
+        if !gate.allows_verdicts() {
+            return Err(CallError::Rejected(Refusal::Busy));
+        }
+        self.propose_for_index(self.admitted(gate.capture(self.host.request_id()))?).await
+    }
+
+    async fn propose_for_index(&self, command: Bytes) -> Result<Index, CallError> {
         match self.host.primary.call(Call::ProposeUnique { command }, self.remaining(), None).await
         {
             Outcome::Committed { at, .. } => Ok(at.index),
@@ -194,11 +216,11 @@ impl<'a, A: Protocol> Proposer<'a, A> {
         }
     }
 
-    fn gate(&self) -> Gate<A> {
+    pub(crate) fn gate(&self) -> Gate<A> {
         self.gate_of(&self.host.member_builds())
     }
 
-    fn gate_of(&self, members: &[MemberBuild]) -> Gate<A> {
+    pub(crate) fn gate_of(&self, members: &[MemberBuild]) -> Gate<A> {
         let members = members.iter().map(|member| (member.name.clone(), member.runs.clone()));
         Gate::new(self.view, members.collect())
     }

@@ -1,13 +1,12 @@
-//! What the members of an embedded cluster ask each other about their builds.
+//! What the members of an embedded cluster ask each other about their builds and their states.
 
 use bytes::Bytes;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::internal::Trial;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 
 /// A question about an application, for a member that [can be asked](holdfast_durable::internal::can_be_asked).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +15,8 @@ pub enum Question {
     Reads(Bytes),
     /// What was the result of its trial at this index?
     Trial(Index),
+    /// What was the hash of its state at this index? The member must [report hashes](holdfast_durable::internal::reports_hashes).
+    Hash(Index),
 }
 
 /// The answer to a [`Question`].
@@ -25,42 +26,41 @@ pub enum Answer {
     Reads(Result<(), String>),
     /// The result, if it has run that trial.
     Trial(Option<Trial>),
-    /// It has not applied that entry yet.
+    /// It has not applied that entry yet, or its work at that entry has not ended.
     Later,
+    /// The answer to [`Question::Hash`].
+    Hash {
+        /// The hash or why it has failed, unless the member abstains.
+        hash: Option<Trial>,
+        /// See [`Report::is_witness`](holdfast_durable::internal::Report::is_witness).
+        is_witness: bool,
+    },
 }
 
-type Waiting = BTreeMap<(MemberId, u64), oneshot::Sender<Answer>>;
+type Inboxes = BTreeMap<u64, mpsc::UnboundedSender<(MemberId, Answer)>>;
 
-/// The questions of this host that wait for their answers.
+/// The questions of this host that wait for answers, by their ids.
 #[derive(Default)]
-pub(crate) struct Questions {
-    waiting: Mutex<Waiting>,
-    turns: AtomicUsize,
-}
+pub(crate) struct Questions(Mutex<Inboxes>);
 
 impl Questions {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inboxes(&self) -> MutexGuard<'_, Inboxes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A number that grows with each call.
-    pub(crate) fn next_turn(&self) -> usize {
-        self.turns.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn register(&self, id: u64) -> mpsc::UnboundedReceiver<(MemberId, Answer)> {
+        let (sender, inbox) = mpsc::unbounded_channel();
+        self.inboxes().insert(id, sender);
+        inbox
     }
 
-    /// Starts to wait for the answer to a question.
-    pub(crate) fn register(&self, member: MemberId, id: u64) -> oneshot::Receiver<Answer> {
-        let (caller, answer) = oneshot::channel();
-        let mut waiting = self.waiting();
-        // The callers of unanswered questions have dropped their receivers.
-        waiting.retain(|_, caller| !caller.is_closed());
-        waiting.insert((member, id), caller);
-        answer
+    pub(crate) fn unregister(&self, id: u64) {
+        self.inboxes().remove(&id);
     }
 
     pub(crate) fn deliver(&self, from: MemberId, id: u64, answer: Answer) {
-        if self.waiting().remove(&(from, id)).is_none_or(|caller| caller.send(answer).is_err()) {
-            tracing::debug!("the caller of a question has left");
+        if self.inboxes().get(&id).is_none_or(|inbox| inbox.send((from, answer)).is_err()) {
+            tracing::trace!("the caller of a question has left");
         }
     }
 }

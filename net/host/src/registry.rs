@@ -3,6 +3,7 @@
 use crate::question::{Answer, Question};
 use bytes::Bytes;
 use holdfast_consensus::{MemberId, Membership};
+use holdfast_durable::internal::Finding;
 use std::pin::Pin;
 
 /// The future of a [`Registry`] method.
@@ -11,7 +12,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Why a learner is not promoted, with the message for the operator.
 #[derive(Clone, Debug)]
 pub enum Unfit {
-    /// Its disk budget is not known yet.
+    /// Its disk budget is not known yet, or it has not applied its data yet.
     Unknown(String),
     /// Its disk budget cannot hold the data.
     TooSmall(String),
@@ -62,6 +63,14 @@ pub trait Registry: Send + Sync + 'static {
     fn diverged(&self, _disk: &holdfast_log::RealDisk, _evidence: &str) -> Option<String> {
         None
     }
+
+    /// What the comparisons of an application's states have found. This must not block.
+    fn finding(&self) -> Option<Finding> {
+        None
+    }
+
+    /// Called when the replica has ended, before its jobs are awaited. This must not block.
+    fn cancel_exports(&self) {}
 
     /// Why this build cannot apply the entry at which it stopped.
     fn unsupported(&self) -> Option<String> {

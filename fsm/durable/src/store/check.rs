@@ -1,6 +1,7 @@
 //! Tests an implementation of [`Store`] on real files.
 
 use super::folders::remove_tree;
+use super::settings::StoreSettings;
 use super::{Directory, Note, Result, Store};
 use crate::application::Context;
 use crate::hash::named_hash;
@@ -135,7 +136,8 @@ struct Checker<'a, S, T> {
 
 impl<S: Store, T: PartialEq + Debug> Checker<'_, S, T> {
     fn open(&self, folder: &str) -> Result<S> {
-        S::open(&Directory(self.disk.subdirectory(folder)?)).map_err(during("open"))
+        let disk = self.disk.subdirectory(folder)?;
+        S::open(&Directory { disk, settings: StoreSettings::default() }).map_err(during("open"))
     }
 
     fn create(&self, folder: &str) -> Result<S> {

@@ -5,11 +5,15 @@
 //!
 //! A database whose sync has failed is renamed to `unsynced-N-at-INDEX`, and is never opened again. It is kept until a new
 //! one is durable up to that index, because it is the last copy if the snapshot and the log turn out to be corrupt.
+//!
+//! The file `rewrite` exists while the live database may have writes that the device lacks. A temporary database is in
+//! `scratch-NAME`.
 
 use super::Directory;
-use crate::checkpoint::{DIRECTORY, make_directory};
+use super::settings::StoreSettings;
+use crate::checkpoint::{DIRECTORY, make_directory, remove};
 use holdfast_consensus::types::Index;
-use holdfast_disk::{Disk, DiskFile, Mode, RealDisk};
+use holdfast_disk::{Disk, DiskFile, Mode, RealDisk, RealFile};
 use std::io;
 
 const DATABASE_PREFIX: &str = "database-";
@@ -17,31 +21,97 @@ const UNSYNCED_PREFIX: &str = "unsynced-";
 const INDEX_SEPARATOR: &str = "-at-";
 /// Holds the copy on which a recovery works.
 const PREVIEW: &str = "store/preview";
+const SCRATCH_PREFIX: &str = "scratch-";
+const REWRITE: &str = "rewrite";
 const COPY_BYTES: usize = 1 << 20;
 
+/// A folder that is removed when this value is dropped.
+pub(super) struct Temporary {
+    disk: RealDisk,
+    pub(super) path: String,
+}
+
+impl Temporary {
+    fn create(disk: &RealDisk, path: String) -> io::Result<Self> {
+        remove_tree(disk, &path)?;
+        disk.make_private_dir(&path)?;
+        Ok(Self { disk: disk.clone(), path })
+    }
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        // If this fails, the next start or recovery removes the folder.
+        drop(remove_tree(&self.disk, &self.path));
+    }
+}
+
+#[derive(Clone)]
 pub(super) struct Folders {
     pub(super) disk: RealDisk,
     /// The directory that contains them.
     root: &'static str,
+    settings: StoreSettings,
 }
 
 impl Folders {
-    /// The member's own folders. It removes what an interrupted recovery has left.
-    pub(super) fn open(disk: &RealDisk) -> io::Result<Self> {
+    /// The member's own folders. It removes what an interrupted recovery or trial has left.
+    pub(super) fn open(disk: &RealDisk, settings: &StoreSettings) -> io::Result<Self> {
         make_directory(disk)?;
         remove_tree(disk, PREVIEW)?;
-        Ok(Self { disk: disk.clone(), root: DIRECTORY })
+        for name in disk.list(DIRECTORY)?.iter().filter(|it| it.starts_with(SCRATCH_PREFIX)) {
+            // A cancelled trial of this process may still write there. It then removes the folder itself.
+            drop(remove_tree(disk, &format!("{DIRECTORY}/{name}")));
+        }
+        Ok(Self { disk: disk.clone(), root: DIRECTORY, settings: settings.clone() })
     }
 
-    /// A copy of the live database, which is removed when this value is dropped.
-    pub(super) fn copy(disk: &RealDisk) -> io::Result<Self> {
-        let original = Self::open(disk)?;
-        let copy = Self { disk: disk.clone(), root: PREVIEW };
-        disk.make_private_dir(PREVIEW)?;
-        if let Some(number) = original.numbers()?.pop() {
-            copy_tree(disk, &original.path(number), &copy.path(number))?;
+    /// Folders with a copy of the live database. They exist for as long as the second value.
+    pub(super) fn copy(&self) -> io::Result<(Self, Temporary)> {
+        let copy = Self { root: PREVIEW, ..self.clone() };
+        let folder = Temporary::create(&self.disk, PREVIEW.to_owned())?;
+        if let Some(number) = self.numbers()?.pop() {
+            copy_tree(&self.disk, &self.path(number), &copy.path(number))?;
         }
-        Ok(copy)
+        Ok((copy, folder))
+    }
+
+    /// An empty folder for a temporary database.
+    pub(super) fn scratch(&self, name: &str) -> io::Result<Temporary> {
+        Temporary::create(&self.disk, format!("{}/{SCRATCH_PREFIX}{name}", self.root))
+    }
+
+    pub(super) fn directory(&self, path: &str) -> io::Result<Directory> {
+        Ok(Directory { disk: self.disk.subdirectory(path)?, settings: self.settings.clone() })
+    }
+
+    fn rewrite_marker(&self) -> String {
+        format!("{}/{REWRITE}", self.root)
+    }
+
+    /// Asks for a [rewrite](Self::rewrite), even after a restart.
+    ///
+    /// The file need not be durable. After a power loss, the database again reads as the device has it.
+    pub(super) fn request_rewrite(&self) -> io::Result<()> {
+        match self.is_rewrite_requested()? {
+            true => Ok(()),
+            false => self.disk.create_private(&self.rewrite_marker()).map(drop),
+        }
+    }
+
+    pub(super) fn is_rewrite_requested(&self) -> io::Result<bool> {
+        Ok(self.disk.list(self.root)?.iter().any(|name| name == REWRITE))
+    }
+
+    /// Writes the files of the live database over themselves, and syncs them. It must be closed.
+    ///
+    /// After a failed sync, the kernel serves pages that it will never write. Afterwards, the device has what was read.
+    /// That is the database either as it was, or as a power loss would have left it.
+    pub(super) fn rewrite(&self) -> io::Result<()> {
+        if let Some(number) = self.numbers()?.pop() {
+            rewrite_tree(&self.disk, &self.path(number))?;
+        }
+        remove(&self.disk, &self.rewrite_marker())
     }
 
     fn path(&self, number: u64) -> String {
@@ -97,7 +167,7 @@ impl Folders {
         // A process that was killed may have renamed the folder without syncing the directory.
         self.disk.sync_dir(self.root)?;
         let Some(number) = self.numbers()?.pop() else { return Ok(None) };
-        let directory = Directory(self.disk.subdirectory(&self.path(number))?);
+        let directory = self.directory(&self.path(number))?;
         Ok(Some((directory, format!("{DIRECTORY}/{DATABASE_PREFIX}{number}"))))
     }
 
@@ -105,7 +175,7 @@ impl Folders {
     pub(super) fn stage(&self) -> io::Result<Directory> {
         self.remove_staged()?;
         self.disk.make_private_dir(&self.staged())?;
-        self.disk.subdirectory(&self.staged()).map(Directory)
+        self.directory(&self.staged())
     }
 
     pub(super) fn remove_staged(&self) -> io::Result<()> {
@@ -132,15 +202,6 @@ impl Folders {
             self.remove_staged()?;
         }
         Ok(())
-    }
-}
-
-impl Drop for Folders {
-    fn drop(&mut self) {
-        if self.root == PREVIEW {
-            // If this fails, the next start or recovery removes the copy, or reports why it cannot.
-            drop(remove_tree(&self.disk, PREVIEW));
-        }
     }
 }
 
@@ -181,17 +242,45 @@ fn copy_tree(disk: &RealDisk, from: &str, to: &str) -> io::Result<()> {
     }
     let source = disk.open(from, Mode::Read)?;
     let target = disk.create_private(to)?;
-    let len = source.len()?;
+    for_each_block(&source, |offset, block| match is_zero(block) {
+        true => Ok(()),
+        false => target.write_at(offset, block),
+    })?;
+    target.set_len(source.len()?)
+}
+
+fn rewrite_tree(disk: &RealDisk, path: &str) -> io::Result<()> {
+    if disk.is_dir(path)? {
+        for name in disk.list(path)? {
+            rewrite_tree(disk, &format!("{path}/{name}"))?;
+        }
+        return disk.sync_dir(path);
+    }
+    let file = disk.open(path, Mode::Write)?;
+    // Filling the holes would need space.
+    let has_holes = file.allocated()? < file.len()?;
+    for_each_block(&file, |offset, block| match has_holes && is_zero(block) {
+        true => file.punch_hole(offset, block.len() as u64),
+        false => file.write_at(offset, block),
+    })?;
+    file.sync()
+}
+
+fn is_zero(block: &[u8]) -> bool {
+    block.iter().all(|byte| *byte == 0)
+}
+
+fn for_each_block(
+    file: &RealFile,
+    mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let len = file.len()?;
     let mut block = Vec::new();
     for offset in (0..len).step_by(COPY_BYTES) {
-        block.resize(
-            usize::try_from(len - offset).map_or(COPY_BYTES, |left| left.min(COPY_BYTES)),
-            0,
-        );
-        source.read_at(offset, &mut block)?;
-        if block.iter().any(|byte| *byte != 0) {
-            target.write_at(offset, &block)?;
-        }
+        let left = usize::try_from(len - offset).unwrap_or(usize::MAX);
+        block.resize(left.min(COPY_BYTES), 0);
+        file.read_at(offset, &mut block)?;
+        visit(offset, &block)?;
     }
-    target.set_len(len)
+    Ok(())
 }

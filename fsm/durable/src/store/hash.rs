@@ -1,13 +1,12 @@
 //! The hash of a database, for the comparison of the members.
 
-use super::{Store, stream};
-use crate::batch::panic_message;
+use super::Store;
+use super::stream::{self, Check};
 use crate::format::BUFFER_BYTES;
 use std::io::{self, BufWriter, Write};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-#[derive(Copy, Clone, Default)]
+/// It hashes what is written to it.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Hashed {
     pub(super) len: u64,
     checksum: u32,
@@ -20,18 +19,10 @@ impl Hashed {
     }
 }
 
-struct Hasher<'a> {
-    hashed: Hashed,
-    is_cancelled: &'a AtomicBool,
-}
-
-impl Write for Hasher<'_> {
+impl Write for Hashed {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.is_cancelled.load(Relaxed) {
-            return Err(io::Error::other("the store was closed"));
-        }
-        self.hashed.len += bytes.len() as u64;
-        self.hashed.checksum = crc32c::crc32c_append(self.hashed.checksum, bytes);
+        self.len += bytes.len() as u64;
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         Ok(bytes.len())
     }
 
@@ -40,19 +31,9 @@ impl Write for Hasher<'_> {
     }
 }
 
-pub(super) fn of_export<S: Store>(
-    reader: S::Reader,
-    is_cancelled: &AtomicBool,
-) -> Result<Hashed, String> {
-    let export = || -> io::Result<Hashed> {
-        let hasher = Hasher { hashed: Hashed::default(), is_cancelled };
-        let mut output = BufWriter::with_capacity(BUFFER_BYTES, hasher);
-        stream::export::<S>(reader, &mut output)?;
-        output.flush()?;
-        Ok(output.get_ref().hashed)
-    };
-    match catch_unwind(AssertUnwindSafe(export)) {
-        Ok(hashed) => hashed.map_err(|error| format!("`Store::export` has failed: {error}")),
-        Err(payload) => Err(format!("`Store::export` has panicked: {}", panic_message(&*payload))),
-    }
+pub(super) fn of_export<S: Store>(reader: S::Reader, check: Check<'_>) -> io::Result<Hashed> {
+    let mut output = BufWriter::with_capacity(BUFFER_BYTES, Hashed::default());
+    stream::export::<S>(reader, &mut output, check)?;
+    output.flush()?;
+    Ok(*output.get_ref())
 }

@@ -1,16 +1,18 @@
 //! Lets a host run a [`Store`] with the code that runs an application in memory.
 
 use super::machine::StoreMachine;
+use super::settings::StoreSettings;
 use super::stream::{self, Header};
-use super::{OnDisk, Store, transaction};
+use super::{OnDisk, Store, backup, scratch};
 use crate::advice::Advised;
-use crate::backup::{Content, Loaded};
-use crate::cursor::{Cursor, Input};
+use crate::backup::{BackupCall, Content, Loaded};
+use crate::cursor::Input;
 use crate::format::LoadError;
+use crate::lease::Lease;
 use crate::protocol::{Protocol, Sealed};
 use crate::replicated::{Replicated, Stored};
 use crate::state::State;
-use crate::trial::Trial;
+use crate::trial::TrialError;
 use crate::view::View;
 use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
@@ -55,11 +57,13 @@ impl<S: Store> Stored for OnDisk<S> {
     }
 
     /// A state that is still in a snapshot has no database. The cluster's trial covers it.
-    fn trial(state: &mut State<Self>) -> Trial {
-        match &mut state.app.store {
-            Some(store) => transaction::trial(store, &state.metadata),
-            None => Ok(0),
-        }
+    fn trial(state: &State<Self>, lease: &Lease) -> Result<(), TrialError> {
+        let Some((store, folders)) = state.app.store.as_ref().zip(state.app.folders.as_ref())
+        else {
+            return Ok(());
+        };
+        let reader = store.reader().map_err(|error| TrialError::Unavailable(error.to_string()))?;
+        scratch::trial::<S>(folders, &state.metadata, reader, lease).map(drop)
     }
 }
 
@@ -67,35 +71,25 @@ impl<S: Store> Replicated for OnDisk<S> {
     type Machine = StoreMachine<S>;
     type Preview = StoreMachine<S>;
 
-    /// A database reports a full disk in its own way, so no error is known to be permanent.
-    const OUTLASTS_FAULTS: bool = true;
+    const IS_DATABASE: bool = true;
 
-    fn open_machine(disk: &RealDisk) -> Result<Self::Machine, Advised<StoreFault>> {
-        StoreMachine::open(disk)
+    fn open_machine(
+        disk: &RealDisk,
+        settings: &StoreSettings,
+    ) -> Result<Self::Machine, Advised<StoreFault>> {
+        StoreMachine::open_with(disk, settings)
     }
 
     /// An overlay cannot cover files that the database opens by itself.
     fn open_preview(
         disk: &RealDisk,
         _: Overlay<RealDisk>,
+        settings: &StoreSettings,
     ) -> Result<Self::Preview, Advised<StoreFault>> {
-        StoreMachine::open_copy(disk)
+        StoreMachine::open_copy(disk, settings)
     }
 
-    fn write_backup(view: &View<Self>, file: &RealFile) -> io::Result<LogId> {
-        let state = view.lock().map_err(io::Error::other)?;
-        if !view.can_serve(&state) {
-            let why = "the database has failed, and is being reopened";
-            return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
-        }
-        let last = state.metadata.applied;
-        let header = Header::of(&state);
-        let reader = state.app.reader().map_err(transaction::io_error)?;
-        drop(state);
-        stream::write_export::<S>(&header, reader, &mut Cursor::new(file, 0))?;
-        match stream::verify(&mut Cursor::new(file, 0)) {
-            Ok(_) => Ok(last),
-            Err(error) => Err(io::Error::other(format!("the file {error}"))),
-        }
+    fn write_backup(view: &View<Self>, file: &RealFile, call: &BackupCall) -> io::Result<LogId> {
+        backup::write(view, file, call)
     }
 }

@@ -1,11 +1,16 @@
 //! A state in your own database. The `holdfast` crate exports these items.
 
+pub(crate) mod backup;
 mod check;
+mod failure;
 mod folders;
 mod hash;
 mod hosting;
 pub(crate) mod machine;
 mod notes;
+mod scratch;
+pub(crate) mod settings;
+mod space;
 mod stream;
 mod transaction;
 
@@ -13,15 +18,18 @@ pub use check::check;
 pub use holdfast_disk::{Disk, DiskFile, Mode, RealDisk, RealFile};
 
 use crate::application::Context;
+use folders::Folders;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use settings::StoreSettings;
+use std::any::Any;
 use std::io::{Read, Write};
 use std::ops::Deref;
 use std::path::Path;
 use std::time::Duration;
 
-/// A failure of the database on this member. If it is, or is caused by, an [`std::io::Error`] of the kind `StorageFull`,
-/// the member reports a full disk.
+/// A failure of the database on this member. It may have any type. The member reports a full disk if that has almost
+/// no free space, or if the error is caused by an [`std::io::Error`] of the kind `StorageFull`.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// The result of a [`Store`]'s method.
@@ -58,6 +66,9 @@ pub trait Store: Sized + Send + Sync + 'static {
     const VERSION: u16 = 0;
     /// How long the cluster remembers a request id and its reply, in log time.
     const RETRY_WINDOW: Duration = Duration::from_secs(600);
+    /// Makes every backup prove that it can be restored: the member imports it into a temporary database, and compares
+    /// that one's export with it. This takes the time and the space of an import.
+    const VERIFY_BACKUPS: bool = false;
 
     /// The oldest version that can apply this command. The command is rejected while a member is older.
     fn needs(command: &Self::Command) -> u16 {
@@ -68,7 +79,7 @@ pub trait Store: Sized + Send + Sync + 'static {
     /// Opens the database in `directory`, or creates it there with only the table for the notes.
     ///
     /// Keep every file in that directory, and store no absolute path: Holdfast renames and copies it while the store is
-    /// closed. A member may have two stores open, in different directories. After a crash or an error, the database
+    /// closed. A member may have several stores open, in different directories. After a crash or an error, the database
     /// must open at a committed transaction that is not older than the last [sync](Store::sync).
     fn open(directory: &Directory) -> Result<Self>;
 
@@ -78,8 +89,8 @@ pub trait Store: Sized + Send + Sync + 'static {
     /// Creates or changes the tables for [`Context::version`]. It runs once for each version from 0 on, in ascending
     /// order, and at the same log index on all members. A new cluster runs all of them, so keep the old ones.
     ///
-    /// Before an upgrade, each member tries it in a transaction that is rolled back. An error or a panic there keeps the
-    /// cluster at its version.
+    /// Before an upgrade, each member runs and commits it on a copy of its database, which it makes by an export and an
+    /// import. An error or a panic there keeps the cluster at its version.
     fn migrate(transaction: &mut Self::Transaction<'_>, context: &Context) -> Result<()>;
 
     /// Applies a committed command.
@@ -101,9 +112,12 @@ pub trait Store: Sized + Send + Sync + 'static {
     ) -> Result<()>;
 
     /// Commits the data and the notes atomically. It need not sync, because the Raft log has the commands.
+    ///
+    /// It may sync, so an error counts as a failed sync. If the cause is the system's `EIO`, Holdfast rebuilds the
+    /// database. After any other error, which a command could cause on every member, it keeps the files and rewrites them.
     fn commit(transaction: Self::Transaction<'_>) -> Result<()>;
 
-    /// Makes every committed transaction durable.
+    /// Makes every committed transaction durable. This member applies no commands meanwhile.
     ///
     /// If it fails for another reason than a full disk, Holdfast never opens these files again. It rebuilds the database
     /// from the snapshot and the log.
@@ -119,6 +133,8 @@ pub trait Store: Sized + Send + Sync + 'static {
     ///
     /// Members compare their exports, so equal data must give equal bytes. Write the rows in order; do not copy the
     /// database's files.
+    ///
+    /// A write fails once the export is cancelled, for example because the member stops. Return that error.
     fn export(reader: Self::Reader, to: &mut dyn Write) -> Result<()>;
 
     /// Fills a store that was just created from an export, including its tables. It may use several transactions.
@@ -130,7 +146,10 @@ pub trait Store: Sized + Send + Sync + 'static {
 
 /// The directory of one database.
 #[derive(Clone, Debug)]
-pub struct Directory(RealDisk);
+pub struct Directory {
+    disk: RealDisk,
+    settings: StoreSettings,
+}
 
 impl Directory {
     /// Its path.
@@ -140,16 +159,25 @@ impl Directory {
     #[must_use]
     pub fn path(&self) -> &Path {
         assert!(
-            !self.0.is_simulated(),
+            !self.disk.is_simulated(),
             "a simulated store has no path; let it use `Directory::disk`, or test it with `store::check`"
         );
-        self.0.root()
+        self.disk.root()
     }
 
     /// Its files through the [`Disk`] trait. A store that uses only this also runs in the simulator.
     #[must_use]
     pub const fn disk(&self) -> &RealDisk {
-        &self.0
+        &self.disk
+    }
+
+    /// The value that the program has passed to `Builder::store_settings`. It is `None` without one, and in [`check`].
+    ///
+    /// # Panics
+    /// If that value has another type.
+    #[must_use]
+    pub fn settings<T: Any>(&self) -> Option<&T> {
+        self.settings.get()
     }
 }
 
@@ -167,12 +195,15 @@ pub struct OnDisk<S> {
     /// `None` during a batch, after an error, and after the member has stopped.
     #[serde(skip)]
     store: Option<S>,
+    /// Where it may be copied to. `None` until a database has been opened.
+    #[serde(skip)]
+    folders: Option<Folders>,
 }
 
 impl<S> Default for OnDisk<S> {
     /// A value without a database. Only a host provides one.
     fn default() -> Self {
-        Self { holdfast_store: Kind::Database, store: None }
+        Self { holdfast_store: Kind::Database, store: None, folders: None }
     }
 }
 

@@ -3,7 +3,7 @@
 //! It is the magic, the version (`u32`), the length of the [`Header`] (`u64`), the header, the store's export and a
 //! CRC-32C of everything before it (`u32`). The integers are little-endian.
 
-use super::transaction::io_error;
+use super::failure::io_error;
 use super::{OnDisk, Store};
 use crate::encoding;
 use crate::format::{BUFFER_BYTES, DATABASE_MAGIC, LoadError, MAGIC, check_build};
@@ -21,10 +21,13 @@ const CHECKSUM_BYTES: u64 = 4;
 const TRUNCATED: LoadError = LoadError::Corrupt("it is truncated");
 const MISMATCH: LoadError = LoadError::Corrupt("its checksum does not match");
 
+/// Fails once the work that calls it must end.
+pub(super) type Check<'a> = &'a dyn Fn() -> io::Result<()>;
+
 /// Everything that is replicated besides the rows.
 ///
 /// It omits a hash that is being computed, so that nothing waits for that. A member that restarts or installs a snapshot
-/// during a comparison accepts the [proposed hash](crate::trial::expected_hash).
+/// during a comparison abstains.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) metadata: Metadata,
@@ -122,29 +125,39 @@ pub(super) fn write_export<S: Store>(
     header: &Header,
     reader: S::Reader,
     output: &mut dyn Write,
+    check: Check<'_>,
 ) -> io::Result<()> {
-    write(header, output, |to| export::<S>(reader, to))
+    write(header, output, |to| export::<S>(reader, to, check))
 }
 
 /// Calls [`Store::export`]. It fails if a write has failed, even if the store has wrapped or dropped that error.
-pub(super) fn export<S: Store>(reader: S::Reader, to: &mut dyn Write) -> io::Result<()> {
-    let mut watched = Watched { to, failure: None };
-    let exported = S::export(reader, &mut watched).map_err(io_error);
+pub(super) fn export<S: Store>(
+    reader: S::Reader,
+    to: &mut dyn Write,
+    check: Check<'_>,
+) -> io::Result<()> {
+    check()?;
+    let mut watched = Watched { to, check, failure: None };
+    let exported = S::export(reader, &mut watched).map_err(|error| {
+        let error = io_error(error);
+        io::Error::new(error.kind(), format!("`Store::export` has failed: {error}"))
+    });
     watched.failure.map_or(exported, Err)
 }
 
-/// Remembers the first failed write.
+/// Remembers the first failed write. It precedes any buffer, so that a slow export ends at its next row.
 struct Watched<'a> {
     to: &'a mut dyn Write,
+    check: Check<'a>,
     failure: Option<io::Error>,
 }
 
 impl Write for Watched<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.to.write_all(bytes).inspect_err(|error| {
+        let written = (self.check)().and_then(|()| self.to.write_all(bytes));
+        written.map(|()| bytes.len()).inspect_err(|error| {
             self.failure.get_or_insert_with(|| io::Error::new(error.kind(), error.to_string()));
-        });
-        written.map(|()| bytes.len())
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -57,6 +57,7 @@ snippets! {
     subscribe()
     transfer()
     wait_for()
+    wait_for_status()
 }
 
 #[test]

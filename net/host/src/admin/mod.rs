@@ -5,10 +5,10 @@
 //! does for a local request.
 
 mod leader;
-mod questions;
+mod survey;
 mod wire;
 
-pub(crate) use questions::ask;
+pub(crate) use survey::Survey;
 pub use wire::{AdminError, Operation};
 
 use crate::clock;
@@ -77,7 +77,7 @@ impl Admin {
                     };
                     let _entered = runtime.enter();
                     env::spawn(async move {
-                        questions::answer(host, from, id, question).await;
+                        survey::answer(host, from, id, question).await;
                         drop(permit);
                     });
                 }

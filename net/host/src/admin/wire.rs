@@ -91,6 +91,14 @@ mod tests {
                 Payload::Answer(9, Answer::Trial(Some(Ok(7)))),
                 "03000000 0900000000000000 01000000 01 00000000 0700000000000000",
             ),
+            (
+                Payload::Question(9, Question::Hash(Index(5))),
+                "02000000 0900000000000000 02000000 0500000000000000",
+            ),
+            (
+                Payload::Answer(9, Answer::Hash { hash: Some(Ok(7)), is_witness: true }),
+                "03000000 0900000000000000 03000000 01 00000000 0700000000000000 01",
+            ),
         ] {
             let bytes = codec::encode("payload", &payload).expect("a small value");
             let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

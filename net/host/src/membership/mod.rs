@@ -1,7 +1,9 @@
 //! Drives a membership request on the leader, and coordinates it with the additional groups.
 
+mod applied;
 mod builds;
 
+pub(crate) use applied::AppliedLearners;
 pub use builds::MemberBuild;
 
 use crate::clock;

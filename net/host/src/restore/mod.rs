@@ -11,8 +11,8 @@ pub mod sequence;
 #[cfg(test)]
 mod tests;
 
-pub use export::export;
-pub use recover::{last_entry, recover};
+pub use export::{export, replace_with};
+pub use recover::{OpenOptions, last_entry, recover};
 
 use crate::clock;
 use crate::config::wrong;

@@ -8,7 +8,9 @@ use crate::error::HostError;
 use crate::rivals::{RESTORED, Source};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
-use holdfast_durable::internal::{Advised, Backup, Cursor, HAS_GROUPS, check_log};
+use holdfast_durable::internal::{
+    Advised, Backup, BackupCall, Cursor, HAS_GROUPS, StoreSettings, check_log,
+};
 use holdfast_durable::replicated::Replicated;
 use holdfast_log::restore::{install_snapshot, replay};
 use holdfast_log::{DataDir, Disk, HomeOptions, Mode, RealDisk, inspect, whole};
@@ -18,12 +20,21 @@ use std::marker::PhantomData;
 
 const USE_ANOTHER: &str = "recover another member, or restore a backup";
 
+/// What opening a stopped member needs.
+#[derive(Clone, Debug)]
+pub struct OpenOptions {
+    /// For its log.
+    pub home: HomeOptions,
+    /// For its database, if it has one.
+    pub store: StoreSettings,
+}
+
 /// Returns the state after every entry of the log. Any of them may have been acknowledged, and no quorum is left to ask.
 ///
 /// It reads a locked directory without changing the member's files.
 fn last_state<A: Replicated>(
     disk: &RealDisk,
-    options: &HomeOptions,
+    options: &OpenOptions,
 ) -> Result<(A::Preview, Source), Advised<HostError>> {
     if inspect::identity(disk).map_err(HostError::from)?.is_none() {
         return Err(
@@ -32,15 +43,15 @@ fn last_state<A: Replicated>(
     }
     let overlay = preview(disk).map_err(failed(disk))?;
     let (_, identity, log) =
-        DataDir::open(overlay.clone(), options).map_err(HostError::from)?.into_parts();
+        DataDir::open(overlay.clone(), &options.home).map_err(HostError::from)?.into_parts();
     let mut advice = None;
     let apply_log = || -> Result<_, Box<dyn Error>> {
         let recovered = log.recovered();
         if let Some(why) = &recovered.held {
             return Err(format!("its member is fenced: {why}").into());
         }
-        let mut state =
-            A::open_preview(disk, overlay).inspect_err(|error| advice = error.advice)?;
+        let mut state = A::open_preview(disk, overlay, &options.store)
+            .inspect_err(|error| advice = error.advice)?;
         recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
         let mut last = recovered.last.index;
         check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
@@ -78,7 +89,7 @@ fn last_state<A: Replicated>(
 /// Returns the last entry that [`recover`] would keep. It changes nothing.
 pub fn last_entry<A: Replicated>(
     disk: &RealDisk,
-    options: &HomeOptions,
+    options: &OpenOptions,
 ) -> Result<LogId, Advised<HostError>> {
     let _lock = lock(disk)?;
     match exists(disk, RECOVERY).map_err(failed(disk))? {
@@ -90,7 +101,7 @@ pub fn last_entry<A: Replicated>(
 /// Makes a stopped member the only voter of the random recovery epoch `epoch`. Returns the last entry that it had.
 pub fn recover<A: Replicated>(
     disk: &RealDisk,
-    options: &HomeOptions,
+    options: &OpenOptions,
     epoch: u64,
     now_ms: u64,
 ) -> Result<LogId, Advised<HostError>> {
@@ -101,7 +112,7 @@ pub fn recover<A: Replicated>(
 }
 
 struct Steps<'a, A> {
-    options: &'a HomeOptions,
+    options: &'a OpenOptions,
     epoch: u64,
     now_ms: u64,
     /// The last entry of the restored image.
@@ -117,7 +128,8 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
 
     fn save(&mut self, disk: &RealDisk) -> Result<Source, Self::Error> {
         let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
-        export::replace(&state.view(), disk, IMAGE, &format!("{IMAGE}.new")).map_err(&failed)?;
+        let write = |file: &_| export::write(&state.view(), file, &BackupCall::default());
+        export::replace(disk, IMAGE, &format!("{IMAGE}.new"), write).map_err(&failed)?;
         // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
         let earlier = whole::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
         Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
@@ -133,8 +145,9 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
         source: &Source,
         image: Backup,
     ) -> Result<(), Self::Error> {
-        let mut home = DataDir::open(disk.clone(), self.options).map_err(HostError::from)?;
-        let alone = Membership::of_voters([(home.identity().member, self.options.name.clone())]);
+        let mut home = DataDir::open(disk.clone(), &self.options.home).map_err(HostError::from)?;
+        let alone =
+            Membership::of_voters([(home.identity().member, self.options.home.name.clone())]);
         self.last = image.last;
         Ok(seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)?)
     }

@@ -33,6 +33,10 @@ fn real(disk: &MemDisk) -> RealDisk {
     RealDisk::simulated("data", disk.clone())
 }
 
+fn offline(member: u64) -> super::OpenOptions {
+    super::OpenOptions { home: options(member), store: Default::default() }
+}
+
 fn options(member: u64) -> HomeOptions {
     HomeOptions {
         name: "n1".into(),
@@ -116,7 +120,7 @@ fn interrupted_backup_leaves_the_old_or_the_new_file() {
     let start = MemDisk::from_files([("backup".to_owned(), b"old".to_vec())].into());
     crash_everywhere(
         &start,
-        |disk| export(&view, disk, "backup", 1).is_ok(),
+        |disk| export(&view, disk, "backup", &Default::default()).is_ok(),
         |disk, is_done| {
             let found = &disk.files()["backup"];
             assert!(*found == new || !is_done && found == b"old");
@@ -157,14 +161,14 @@ fn interrupted_restore_leaves_an_empty_or_a_restored_member() {
 
 #[test]
 fn interrupted_recovery_loses_nothing_and_can_be_repeated() {
-    let work = |disk: &RealDisk| recover::<List>(disk, &options(7), 70, 0).is_ok();
+    let work = |disk: &RealDisk| recover::<List>(disk, &offline(7), 70, 0).is_ok();
     crash_everywhere(&survivor(None).0, work, |disk, is_done| {
         if !is_done {
             match HostDirectory::open(&real(disk), &options(99)) {
                 Ok(mut started) => assert!(started.recovered().last >= LogId::new(1, 4)),
                 Err(error) => assert!(error.to_string().contains("unfinished recovery"), "{error}"),
             }
-            recover::<List>(&real(disk), &options(8), 80, 0).unwrap();
+            recover::<List>(&real(disk), &offline(8), 80, 0).unwrap();
         }
         let source: crate::rivals::Source =
             serde_json::from_slice(&disk.files()[crate::rivals::RESTORED]).unwrap();
@@ -187,7 +191,7 @@ fn unsuitable_survivor_is_rejected_and_unchanged() {
         (MemDisk::from_files([("lock".to_owned(), Vec::new())].into()), "holds no member"),
     ] {
         let before = disk.files();
-        let error = recover::<List>(&real(&disk), &options(7), 70, 0).unwrap_err().to_string();
+        let error = recover::<List>(&real(&disk), &offline(7), 70, 0).unwrap_err().to_string();
         assert!(error.contains(cause) && error.contains("restore a backup"), "{error}");
         assert!(disk.files() == before, "{cause}");
     }
@@ -198,8 +202,8 @@ fn additional_groups_are_rejected() {
     let (disk, view) = survivor(Some(Body::Command(registry::replace(4, None, Bytes::new(), 0))));
     let (before, bytes) = (disk.files(), view.image().unwrap());
     for error in [
-        export(&view, &real(&disk), "backup", 1).unwrap_err().to_string(),
-        recover::<List>(&real(&disk), &options(7), 70, 0).unwrap_err().to_string(),
+        export(&view, &real(&disk), "backup", &Default::default()).unwrap_err().to_string(),
+        recover::<List>(&real(&disk), &offline(7), 70, 0).unwrap_err().to_string(),
         Backup::load::<List>(Box::new(std::io::Cursor::new(bytes))).err().unwrap().error,
     ] {
         assert!(error.contains("additional Raft groups"), "{error}");

@@ -4,6 +4,7 @@ use super::Runner;
 use crate::wording::Advice;
 use holdfast_consensus::comparison::Compared;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_durable::internal::Finding;
 use std::sync::atomic::Ordering;
 
 /// Rate-limit keys.
@@ -11,8 +12,21 @@ const DISPUTE: &str = "states differ";
 const PEER_DIVERGED: &str = "another member's state differs";
 
 impl<M: StateMachine> Runner<M> {
+    /// Stops the replica if a comparison has found its application's state wrong. Returns the application's dispute.
+    fn heed_application(&mut self) -> Option<String> {
+        match self.link.host.registry().filter(|_| self.link.group == 0)?.finding()? {
+            Finding::Disputed(why) => Some(why),
+            Finding::Diverged(evidence) => {
+                self.fail(evidence);
+                self.publish_at = Some(self.now);
+                None
+            }
+        }
+    }
+
     /// Logs and publishes any new divergence.
-    pub(super) fn report_divergence(&self) {
+    pub(super) fn report_divergence(&mut self) {
+        let of_application = self.heed_application();
         let group = self.link.group;
         let prefix = || if group == 0 { String::new() } else { format!("group {group}: ") };
         let Compared { dispute, odd, .. } = self.replica.compared();
@@ -24,6 +38,7 @@ impl<M: StateMachine> Runner<M> {
                 self.link.host.settings.front_end.advise(Advice::ResolveDispute)
             )
         });
+        let why = why.or(of_application);
         match &why {
             // The text is not compared, because the index in it changes with every write.
             Some(why) if self.log_limiter.is_due(DISPUTE, "") => {

@@ -439,10 +439,10 @@ impl<M: StateMachine> Runner<M> {
             self.past_members.values_mut().for_each(|at| *at = at.or(Some(self.now)));
             self.past_members.extend(status.membership.names.keys().map(|id| (*id, None)));
         }
+        self.report_divergence();
         let core = self.replica.core();
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);
         self.handle.state.set_leaving(core.leaving());
-        self.report_divergence();
         self.link.update_hello(&self.replica, &status);
         self.has_been_ready |= status.not_ready.is_none();
         self.handle.state.update(|p| {

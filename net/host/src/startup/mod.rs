@@ -208,6 +208,7 @@ impl Startup {
         host.groups.stop();
         host.groups.ended().await;
         host.peers.hang_up();
+        host.registry().inspect(|registry| registry.cancel_exports());
         stopped.join().await;
         if stopped.is_clean() {
             remembered::write_at_shutdown(&host);

@@ -1,0 +1,87 @@
+//! Decides a comparison of the members' states, given their hashes at one entry.
+//!
+//! Invariant: a member is stopped only if a majority of the voters has another hash, and each of them is a witness. A
+//! *witness* has computed its state itself, or has had it confirmed since it installed a snapshot. So a damaged state
+//! does not gain a majority by being copied.
+
+use holdfast_consensus::quorum::reached;
+use holdfast_consensus::{MemberId, Membership};
+use std::collections::BTreeMap;
+
+/// What one member has computed.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The hash of its state.
+    pub hash: u64,
+    /// False if its state is an unconfirmed copy.
+    pub is_witness: bool,
+}
+
+/// The result of a comparison. It reaches the members as a log entry.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The right state has this hash.
+    Agreed(u64),
+    /// The states differ, and nothing shows which is right.
+    Disputed,
+}
+
+/// A member without a report abstains. Returns `None` if the reports neither differ nor suffice.
+///
+/// Further reports can change any result except [`Verdict::Agreed`].
+#[must_use]
+pub fn decide(members: &Membership, reports: &BTreeMap<MemberId, Report>) -> Option<Verdict> {
+    let voters = Vec::from_iter(members.members().into_iter().filter(|it| members.is_voter(*it)));
+    let hashes = Vec::from_iter(voters.iter().filter_map(|voter| Some(reports.get(voter)?.hash)));
+    let is_witnessed = |hash: &&u64| {
+        let witness = Report { hash: **hash, is_witness: true };
+        reached(members, |member| u64::from(reports.get(&member) == Some(&witness))) == 1
+    };
+    if let Some(hash) = hashes.iter().find(is_witnessed) {
+        return Some(Verdict::Agreed(*hash));
+    }
+    let first = *hashes.first()?;
+    if hashes.iter().any(|hash| *hash != first) {
+        return Some(Verdict::Disputed);
+    }
+    // No voter has another state that could be the right one.
+    (hashes.len() == voters.len()).then_some(Verdict::Agreed(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Verdict::{Agreed, Disputed};
+    use super::*;
+
+    const fn witness(hash: u64) -> Option<Report> {
+        Some(Report { hash, is_witness: true })
+    }
+
+    const fn copy(hash: u64) -> Option<Report> {
+        Some(Report { hash, is_witness: false })
+    }
+
+    /// Any report after the third is that of a member which does not vote.
+    fn of_three(reports: &[Option<Report>]) -> Option<Verdict> {
+        let voters = Membership::of_voters((1..=3).map(|id| (MemberId(id), format!("n{id}"))));
+        let reports = (1..).zip(reports).filter_map(|(id, it)| Some((MemberId(id), (*it)?)));
+        decide(&voters, &reports.collect())
+    }
+
+    #[test]
+    fn a_member_without_a_hash_abstains() {
+        assert_eq!(of_three(&[witness(7), witness(8), witness(8)]), Some(Agreed(8)));
+        assert_eq!(of_three(&[witness(7), None, witness(7)]), Some(Agreed(7)));
+        assert_eq!(of_three(&[witness(7), witness(8), None]), Some(Disputed));
+        assert_eq!(of_three(&[witness(7), None, None, witness(7)]), None);
+        assert_eq!(of_three(&[]), None);
+    }
+
+    #[test]
+    fn a_copy_outvotes_nobody() {
+        assert_eq!(of_three(&[witness(7), copy(8), witness(8)]), Some(Disputed));
+        assert_eq!(of_three(&[None, copy(8), witness(8)]), None);
+        assert_eq!(of_three(&[witness(7), copy(8), witness(7)]), Some(Agreed(7)));
+        assert_eq!(of_three(&[copy(8), copy(8), copy(8)]), Some(Agreed(8)));
+    }
+}
