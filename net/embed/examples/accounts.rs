@@ -92,7 +92,10 @@ impl Store for Accounts {
 
     fn sync(&self) -> Result<()> {
         // By default a commit is durable, and so are all before it.
-        Ok(self.0.begin_write()?.commit()?)
+        let mut transaction = self.0.begin_write()?;
+        // Without quick repair, redb reads the whole file after a crash.
+        transaction.set_quick_repair(true);
+        Ok(transaction.commit()?)
     }
 
     fn notes(&self) -> Result<Vec<Note>> {
