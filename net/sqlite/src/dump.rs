@@ -1,5 +1,6 @@
 //! The export of a database: its tables, their rows in order, and then its views, indexes and triggers.
 
+use crate::quotes;
 use crate::statement::{Value, values};
 use bincode::config::standard;
 use bincode::serde::{decode_from_std_read, encode_into_std_write};
@@ -16,6 +17,9 @@ const OTHER_OBJECTS: &str =
 /// Queries can see the rowid, so it is part of the data.
 const COLUMNS: &str = "SELECT '_rowid_' FROM pragma_table_list(?1) WHERE NOT wr
     UNION ALL SELECT printf('\"%w\"', name) FROM pragma_table_info(?1)";
+/// A row may come before the row that it refers to, and may be older than a constraint.
+pub(crate) const SKIP_CONSTRAINTS: &str =
+    "PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON";
 
 #[derive(Serialize, Deserialize)]
 enum Item {
@@ -26,22 +30,35 @@ enum Item {
     End,
 }
 
+/// The statements that copy the rows of a table.
+pub(crate) struct Queries {
+    pub(crate) select: String,
+    pub(crate) insert: String,
+}
+
+impl Queries {
+    pub(crate) fn of(connection: &Connection, table: &str) -> rusqlite::Result<Self> {
+        let mut columns = connection.prepare(COLUMNS)?;
+        let columns: Vec<String> =
+            columns.query_map([table], |row| row.get(0))?.collect::<rusqlite::Result<_>>()?;
+        let table = quotes::quote(table);
+        let places = vec!["?"; columns.len()].join(", ");
+        let columns = columns.join(", ");
+        Ok(Self {
+            select: format!("SELECT {columns} FROM {table} NOT INDEXED"),
+            insert: format!("INSERT INTO {table} ({columns}) VALUES ({places})"),
+        })
+    }
+}
+
 pub(crate) fn write(reader: &Connection, mut to: &mut dyn Write) -> Result<()> {
     let mut emit = |item: Item| encode_into_std_write(item, &mut to, standard());
     for table in reader.prepare(TABLES)?.query_map([], |row| row.try_into())? {
         let (name, create): (String, String) = table?;
         emit(Item::Sql(create))?;
-        let mut columns = reader.prepare(COLUMNS)?;
-        let columns: Vec<String> =
-            columns.query_map([&name], |row| row.get(0))?.collect::<rusqlite::Result<_>>()?;
-        let table = format!("\"{}\"", name.replace('"', "\"\""));
-        let places = vec!["?"; columns.len()].join(", ");
-        let columns = columns.join(", ");
-        emit(Item::Insert(format!("INSERT INTO {table} ({columns}) VALUES ({places})")))?;
-        for row in reader
-            .prepare(&format!("SELECT {columns} FROM {table} NOT INDEXED"))?
-            .query_map([], values)?
-        {
+        let queries = Queries::of(reader, &name)?;
+        emit(Item::Insert(queries.insert))?;
+        for row in reader.prepare(&queries.select)?.query_map([], values)? {
             emit(Item::Row(row?))?;
         }
     }
@@ -52,9 +69,12 @@ pub(crate) fn write(reader: &Connection, mut to: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
+/// Changes the connection's settings, which the caller must restore.
 pub(crate) fn read(writer: &mut Connection, mut from: &mut dyn Read) -> Result<()> {
-    // A row may come before the row that it refers to, and may be older than a constraint.
-    writer.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON")?;
+    // A WAL would hold a second copy of every page. A rollback journal holds only the pages that existed before.
+    crate::set_journal_mode(writer, "DELETE")?;
+    writer.execute_batch(SKIP_CONSTRAINTS)?;
+    quotes::allow_strings(writer, true)?;
     let transaction = writer.transaction()?;
     let mut insert = String::new();
     loop {
@@ -67,6 +87,5 @@ pub(crate) fn read(writer: &mut Connection, mut from: &mut dyn Read) -> Result<(
             Item::End => break,
         }
     }
-    transaction.commit()?;
-    Ok(writer.execute_batch("PRAGMA foreign_keys = ON; PRAGMA ignore_check_constraints = OFF")?)
+    Ok(transaction.commit()?)
 }

@@ -1,16 +1,65 @@
 //! An example: SQLite, replicated with Holdfast. Each command is an SQL statement, which every member runs.
 
+mod alter;
 mod dump;
+mod quotes;
 mod statement;
 
 pub use statement::{Rows, Statement, Value};
 
 use holdfast::store::{Directory, Note, Result};
 use holdfast::{Context, Store};
+use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 use rusqlite::{Connection, OpenFlags, Transaction};
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The length of the WAL at which a checkpoint is due. It is SQLite's default, about 4 MiB.
+const CHECKPOINT_FRAMES: i64 = 1000;
+/// The size to which the WAL shrinks after a large transaction or a long reader.
+const WAL_BYTES: i64 = 8 << 20;
+
+/// Sets what every connection needs.
+fn configure(connection: &Connection) -> rusqlite::Result<()> {
+    // Savepoints and sorts would otherwise spill into the system's temporary folder. Only a whole process can choose
+    // another folder.
+    connection.execute_batch("PRAGMA temp_store = MEMORY")?;
+    // The checkpoint of a closing connection discards its errors.
+    connection.set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    quotes::allow_strings(connection, false)
+}
+
+/// `execute_batch` would stop at the pragma's row, and miss an error of the commit that follows it.
+fn set_journal_mode(writer: &Connection, mode: &str) -> rusqlite::Result<()> {
+    writer.pragma(None, "journal_mode", mode, |_| Ok(()))
+}
+
+fn configure_writer(writer: &Connection) -> rusqlite::Result<()> {
+    configure(writer)?;
+    // On macOS, only this kind of sync flushes the drive's cache.
+    writer.execute_batch("PRAGMA fullfsync = ON")?;
+    // With `WAL` and `NORMAL`, a commit is not synced, and readers do not block it.
+    set_journal_mode(writer, "WAL")?;
+    // Automatic checkpoints discard their errors, so `commit` runs them instead.
+    writer.execute_batch(&format!(
+        "PRAGMA synchronous = NORMAL;
+         PRAGMA wal_autocheckpoint = 0;
+         PRAGMA journal_size_limit = {WAL_BYTES};
+         PRAGMA foreign_keys = ON;
+         PRAGMA ignore_check_constraints = OFF;"
+    ))
+}
+
+/// Copies a long WAL into the database, as far as the open readers allow. It does not wait for them.
+fn checkpoint_if_due(writer: &Connection) -> rusqlite::Result<()> {
+    let mut status = writer.prepare_cached("PRAGMA wal_checkpoint(NOOP)")?;
+    let frames: i64 = status.query_row([], |row| row.get("log"))?;
+    if frames >= CHECKPOINT_FRAMES {
+        writer.execute_batch("PRAGMA wal_checkpoint(PASSIVE)")?;
+    }
+    Ok(())
+}
 
 /// One member's database.
 pub struct Sqlite {
@@ -28,7 +77,7 @@ impl Sqlite {
     /// # Errors
     /// The query is invalid, or the database has failed.
     pub fn query(&self, query: &Statement) -> Result<Rows> {
-        Ok(query.run(&self.reader()?)?)
+        Ok(query.query(&self.reader()?)?)
     }
 }
 
@@ -44,12 +93,9 @@ impl Store for Sqlite {
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("data.sqlite");
         let writer = Connection::open(&path)?;
-        // In this mode a commit is not synced, and readers do not block it.
+        configure_writer(&writer)?;
         writer.execute_batch(
-            "PRAGMA journal_mode = WAL;
-             PRAGMA synchronous = NORMAL;
-             PRAGMA foreign_keys = ON;
-             CREATE TABLE IF NOT EXISTS holdfast_notes (key BLOB PRIMARY KEY, value BLOB) WITHOUT ROWID;",
+            "CREATE TABLE IF NOT EXISTS holdfast_notes (key BLOB PRIMARY KEY, value BLOB) WITHOUT ROWID",
         )?;
         Ok(Self { path, writer: Mutex::new(writer) })
     }
@@ -71,18 +117,10 @@ impl Store for Sqlite {
         if let Err(why) = statement.check() {
             return Ok(Err(why));
         }
-        // The savepoint undoes a statement that fails halfway, and keeps the rest of the batch.
-        transaction.prepare_cached("SAVEPOINT command")?.execute([])?;
-        let reply = match statement.run(transaction) {
-            Ok(rows) => Ok(rows),
-            Err(error) if statement::is_local(&error) => return Err(error.into()),
-            Err(error) => {
-                transaction.execute_batch("ROLLBACK TO command")?;
-                Err(error.to_string())
-            }
-        };
-        transaction.prepare_cached("RELEASE command")?.execute([])?;
-        Ok(reply)
+        match statement.apply(transaction) {
+            Err(error) if statement::is_local(&error) => Err(error.into()),
+            result => Ok(result.map_err(|error| error.to_string())),
+        }
     }
 
     fn set_note(transaction: &mut Transaction<'_>, key: &[u8], value: Option<&[u8]>) -> Result<()> {
@@ -97,7 +135,9 @@ impl Store for Sqlite {
     }
 
     fn commit(transaction: Transaction<'_>) -> Result<()> {
-        Ok(transaction.commit()?)
+        // `Transaction::commit` would give up the connection, which the checkpoint needs.
+        transaction.execute_batch("COMMIT")?;
+        Ok(checkpoint_if_due(&transaction)?)
     }
 
     fn sync(&self) -> Result<()> {
@@ -115,6 +155,7 @@ impl Store for Sqlite {
 
     fn reader(&self) -> Result<Connection> {
         let reader = Connection::open_with_flags(&self.path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+        configure(&reader)?;
         // `BEGIN` alone takes no snapshot. The first read does.
         reader.execute_batch("BEGIN; SELECT 1 FROM sqlite_schema LIMIT 1;")?;
         Ok(reader)
@@ -125,6 +166,10 @@ impl Store for Sqlite {
     }
 
     fn import(&mut self, from: &mut dyn Read) -> Result<()> {
-        dump::read(&mut self.writer(), from)
+        let mut writer = self.writer();
+        let imported = dump::read(&mut writer, from);
+        let restored = configure_writer(&writer);
+        imported?;
+        Ok(restored?)
     }
 }

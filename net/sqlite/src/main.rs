@@ -55,7 +55,7 @@ async fn replicated(directory: &Path, clients: u64, length: Duration) -> Result<
 fn alone(directory: &Path, length: Duration) -> Result<f64> {
     let connection = rusqlite::Connection::open(directory.join("alone.sqlite"))?;
     connection.execute_batch(&format!(
-        "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {CREATE}"
+        "PRAGMA fullfsync = ON; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {CREATE}"
     ))?;
     let mut insert = connection.prepare(INSERT)?;
     let started = Instant::now();

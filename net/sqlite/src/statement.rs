@@ -1,12 +1,16 @@
 //! SQL statements and their values.
 
+use crate::{alter, quotes};
+use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, ErrorCode, Row, ToSql, params_from_iter};
+use rusqlite::{Batch, Connection, ErrorCode, Row, ToSql, params_from_iter};
 use serde::{Deserialize, Serialize};
 
 /// The statements that change only the replicated data.
 const VERBS: [&str; 9] =
     ["ALTER", "CREATE", "DELETE", "DROP", "INSERT", "REPLACE", "SELECT", "UPDATE", "WITH"];
+const ALTER: &str = "ALTER";
+const SCHEMA_VERBS: [&str; 3] = [ALTER, "CREATE", "DROP"];
 /// These words can end the transaction of a whole batch, make its commit fail, or reach data outside an export.
 const FORBIDDEN: [&str; 8] = [
     "ROLLBACK",
@@ -71,6 +75,14 @@ pub(crate) fn values(row: &Row<'_>) -> rusqlite::Result<Vec<Value>> {
     (0..row.as_ref().column_count()).map(|column| row.get_ref(column).map(Value::from)).collect()
 }
 
+pub(crate) fn words(sql: &str) -> impl Iterator<Item = &str> {
+    sql.trim_start().split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+}
+
+pub(crate) fn is_among(word: &str, all: &[&str]) -> bool {
+    all.iter().any(|known| known.eq_ignore_ascii_case(word))
+}
+
 /// One SQL statement. Every member must get the same result from it, so pass times and random numbers as parameters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Statement {
@@ -86,10 +98,7 @@ impl Statement {
 
     /// Rejects what a replica cannot run. It looks at words, so it also rejects them in names and in quoted text.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let is_among =
-            |word: &str, all: &[&str]| all.iter().any(|known| known.eq_ignore_ascii_case(word));
-        let mut words =
-            self.sql.trim_start().split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let mut words = words(&self.sql);
         if !words.next().is_some_and(|verb| is_among(verb, &VERBS)) {
             return Err(format!("a statement must start with one of {}", VERBS.join(", ")));
         }
@@ -103,9 +112,53 @@ impl Statement {
         }
     }
 
-    pub(crate) fn run(&self, connection: &Connection) -> rusqlite::Result<Rows> {
-        let mut prepared = connection.prepare_cached(&self.sql)?;
-        prepared.query_map(params_from_iter(&self.parameters), values)?.collect()
+    pub(crate) fn query(&self, reader: &Connection) -> rusqlite::Result<Rows> {
+        quotes::tolerating_schema(reader, &self.sql, || self.run(reader))
+    }
+
+    pub(crate) fn apply(&self, writer: &Connection) -> rusqlite::Result<Rows> {
+        quotes::tolerating_schema(writer, &self.sql, || self.run_atomically(writer))
+    }
+
+    fn starts_with(&self, verbs: &[&str]) -> bool {
+        words(&self.sql).next().is_some_and(|verb| is_among(verb, verbs))
+    }
+
+    /// The savepoint undoes a statement that fails halfway, and keeps the rest of the batch.
+    fn run_atomically(&self, writer: &Connection) -> rusqlite::Result<Rows> {
+        writer.prepare_cached("SAVEPOINT command")?.execute([])?;
+        let run = || self.run(writer);
+        let result = if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
+        if self.starts_with(&SCHEMA_VERBS) {
+            // An outdated statement in the cache fails with another message than on a member that has restarted.
+            writer.flush_prepared_statement_cache();
+        }
+        match &result {
+            Ok(_) => {}
+            Err(error) if is_local(error) => return result,
+            Err(_) => writer.execute_batch("ROLLBACK TO command")?,
+        }
+        writer.prepare_cached("RELEASE command")?.execute([])?;
+        result
+    }
+
+    fn run(&self, connection: &Connection) -> rusqlite::Result<Rows> {
+        let sql = self.sql.trim();
+        let rows = |prepared: &mut rusqlite::Statement<'_>| {
+            prepared.query_map(params_from_iter(&self.parameters), values)?.collect()
+        };
+        // `prepare_cached` recurses once for each statement, so a long script would overflow the stack. Only SQLite can
+        // tell whether a semicolon ends a statement.
+        if sql.trim_end_matches(';').contains(';') {
+            let mut batch = Batch::new(connection, sql);
+            if let Some(mut first) = batch.next()? {
+                return match batch.next()? {
+                    Some(_) => Err(rusqlite::Error::MultipleStatement),
+                    None => rows(&mut first),
+                };
+            }
+        }
+        rows(&mut *connection.prepare_cached(sql)?)
     }
 }
 

@@ -44,9 +44,10 @@ fn the_store_passes_the_check() -> Result<()> {
         DELETE FROM items WHERE id = 3
         INSERT INTO items (name) VALUES ('pad') RETURNING id
         INSERT INTO [odd "name"] VALUES (1, 9e999), (2, x'00ff'), (3, CAST(x'ff00' AS TEXT)), (4, NULL)
-        CREATE TABLE loose (a CHECK (a != "b"))
+        CREATE TABLE loose (a CHECK (a != 'b'))
         INSERT INTO loose VALUES (1)
         ALTER TABLE loose ADD COLUMN b DEFAULT 1
+        ALTER TABLE loose ADD COLUMN c AS (a + b)
         DROP TABLE orders
         DROP TABLE items"#;
     holdfast::store::check(tempfile::tempdir()?, script.trim().lines().map(sql), everything)
@@ -87,6 +88,8 @@ async fn a_rejected_statement_changes_nothing_and_blocks_nobody() -> Result<()> 
         "SELECT 1; PRAGMA query_only = ON",
         "SELECT * FROM pragma_optimize",
         "CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT)",
+        "CREATE VIRTUAL TABLE texts USING fts5 (body)",
+        "CREATE TABLE late (n REFERENCES numbers (n) DEFERRABLE INITIALLY DEFERRED)",
         "INSERT nonsense",
         "COMMIT",
         "DELETE FROM \"holdfast_notes\"",
