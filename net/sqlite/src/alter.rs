@@ -2,8 +2,8 @@
 //! meaning it changes.
 
 use crate::dump::{self, Queries};
-use crate::quotes;
-use crate::statement::{Rows, is_among, values, words};
+use crate::statement::{Rows, is_among, is_local, quote, values, words};
+use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_DQS_DDL, SQLITE_DBCONFIG_DQS_DML};
 use rusqlite::{Connection, Error, Result, ffi, params_from_iter};
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(crate) fn checked(connection: &Connection, alter: impl Fn() -> Result<Rows>)
             return Err(rejection(why));
         }
         if columns.len() > old.len() {
-            rehearse_import(connection, &table, has_strings)?;
+            rehearse_import(connection, &table)?;
         }
     }
     Ok(rows)
@@ -52,35 +52,37 @@ fn rejection(why: String) -> Error {
     Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), Some(why))
 }
 
-/// True if a table or one of its indexes has a double-quoted string.
+/// True if a table or one of its indexes has a double-quoted string. SQLite reads `"open"` as text until a column has
+/// that name.
 fn has_strings(definitions: &[String]) -> Result<bool> {
     let scratch = Connection::open_in_memory()?;
-    quotes::allow_strings(&scratch, false)?;
+    scratch.set_db_config(SQLITE_DBCONFIG_DQS_DDL, false)?;
+    scratch.set_db_config(SQLITE_DBCONFIG_DQS_DML, false)?;
     match definitions.iter().try_for_each(|sql| scratch.execute_batch(sql)) {
         Ok(()) => Ok(false),
-        Err(error) if quotes::rejected_string(&error).is_some() => Ok(true),
-        Err(error) => Err(error),
+        Err(error) if is_local(&error) => Err(error),
+        // The definitions are valid with such strings.
+        Err(_) => Ok(true),
     }
 }
 
 /// True if `sql` may use the column's name for something else.
 fn changes_meaning(column: &str, sql: &str, has_strings: bool) -> bool {
-    let string = quotes::quote(column).to_ascii_lowercase();
+    let string = quote(column).to_ascii_lowercase();
     (has_strings && sql.to_ascii_lowercase().contains(&string))
         || (is_among(column, &SHADOWED) && words(sql).any(|word| is_among(word, &[column])))
 }
 
 /// Imports the table into a database in memory, which holds one row at a time.
-fn rehearse_import(connection: &Connection, table: &str, has_strings: bool) -> Result<()> {
+fn rehearse_import(connection: &Connection, table: &str) -> Result<()> {
     let scratch = Connection::open_in_memory()?;
     scratch.execute_batch(dump::SKIP_CONSTRAINTS)?;
-    quotes::allow_strings(&scratch, has_strings)?;
     let create: String = connection.query_row(CREATE, [table], |row| row.get(0))?;
     scratch.execute_batch(&create)?;
     scratch.execute_batch("BEGIN")?;
     let queries = Queries::of(connection, table)?;
     let mut insert = scratch.prepare(&queries.insert)?;
-    let mut clear = scratch.prepare(&format!("DELETE FROM {}", quotes::quote(table)))?;
+    let mut clear = scratch.prepare(&format!("DELETE FROM {}", quote(table)))?;
     // An ordinary column has the same value in all old rows, so one row is enough.
     let is_generated = connection.prepare(HAS_GENERATED_COLUMN)?.exists([table])?;
     let limit = if is_generated { usize::MAX } else { 1 };

@@ -1,7 +1,6 @@
 //! The export of a database: its tables, their rows in order, and then its views, indexes and triggers.
 
-use crate::quotes;
-use crate::statement::{Value, values};
+use crate::statement::{Value, quote, values};
 use bincode::config::standard;
 use bincode::serde::{decode_from_std_read, encode_into_std_write};
 use holdfast::store::Result;
@@ -41,7 +40,7 @@ impl Queries {
         let mut columns = connection.prepare(COLUMNS)?;
         let columns: Vec<String> =
             columns.query_map([table], |row| row.get(0))?.collect::<rusqlite::Result<_>>()?;
-        let table = quotes::quote(table);
+        let table = quote(table);
         let places = vec!["?"; columns.len()].join(", ");
         let columns = columns.join(", ");
         Ok(Self {
@@ -74,7 +73,6 @@ pub(crate) fn read(writer: &mut Connection, mut from: &mut dyn Read) -> Result<(
     // A WAL would hold a second copy of every page. A rollback journal holds only the pages that existed before.
     crate::set_journal_mode(writer, "DELETE")?;
     writer.execute_batch(SKIP_CONSTRAINTS)?;
-    quotes::allow_strings(writer, true)?;
     let transaction = writer.transaction()?;
     let mut insert = String::new();
     loop {

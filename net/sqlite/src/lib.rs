@@ -2,7 +2,6 @@
 
 mod alter;
 mod dump;
-mod quotes;
 mod statement;
 
 pub use statement::{Rows, Statement, Value};
@@ -26,8 +25,7 @@ fn configure(connection: &Connection) -> rusqlite::Result<()> {
     // another folder.
     connection.execute_batch("PRAGMA temp_store = MEMORY")?;
     // The checkpoint of a closing connection discards its errors.
-    connection.set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    quotes::allow_strings(connection, false)
+    connection.set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map(drop)
 }
 
 /// `execute_batch` would stop at the pragma's row, and miss an error of the commit that follows it.
@@ -77,7 +75,7 @@ impl Sqlite {
     /// # Errors
     /// The query is invalid, or the database has failed.
     pub fn query(&self, query: &Statement) -> Result<Rows> {
-        Ok(query.query(&self.reader()?)?)
+        Ok(query.run(&self.reader()?)?)
     }
 }
 
@@ -89,6 +87,7 @@ impl Store for Sqlite {
     type Reader = Connection;
 
     const NAME: &'static str = "sqlite";
+    const VERIFY_BACKUPS: bool = true;
 
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("data.sqlite");

@@ -1,6 +1,6 @@
 //! SQL statements and their values.
 
-use crate::{alter, quotes};
+use crate::alter;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Batch, Connection, ErrorCode, Row, ToSql, params_from_iter};
@@ -79,6 +79,10 @@ pub(crate) fn words(sql: &str) -> impl Iterator<Item = &str> {
     sql.trim_start().split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
 }
 
+pub(crate) fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
 pub(crate) fn is_among(word: &str, all: &[&str]) -> bool {
     all.iter().any(|known| known.eq_ignore_ascii_case(word))
 }
@@ -112,20 +116,12 @@ impl Statement {
         }
     }
 
-    pub(crate) fn query(&self, reader: &Connection) -> rusqlite::Result<Rows> {
-        quotes::tolerating_schema(reader, &self.sql, || self.run(reader))
-    }
-
-    pub(crate) fn apply(&self, writer: &Connection) -> rusqlite::Result<Rows> {
-        quotes::tolerating_schema(writer, &self.sql, || self.run_atomically(writer))
-    }
-
     fn starts_with(&self, verbs: &[&str]) -> bool {
         words(&self.sql).next().is_some_and(|verb| is_among(verb, verbs))
     }
 
     /// The savepoint undoes a statement that fails halfway, and keeps the rest of the batch.
-    fn run_atomically(&self, writer: &Connection) -> rusqlite::Result<Rows> {
+    pub(crate) fn apply(&self, writer: &Connection) -> rusqlite::Result<Rows> {
         writer.prepare_cached("SAVEPOINT command")?.execute([])?;
         let run = || self.run(writer);
         let result = if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
@@ -142,7 +138,7 @@ impl Statement {
         result
     }
 
-    fn run(&self, connection: &Connection) -> rusqlite::Result<Rows> {
+    pub(crate) fn run(&self, connection: &Connection) -> rusqlite::Result<Rows> {
         let sql = self.sql.trim();
         let rows = |prepared: &mut rusqlite::Statement<'_>| {
             prepared.query_map(params_from_iter(&self.parameters), values)?.collect()

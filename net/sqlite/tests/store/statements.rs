@@ -108,24 +108,16 @@ fn columns_and_indexes_that_suit_the_old_rows_are_accepted() -> Result<()> {
     Ok(())
 }
 
+/// A log of the released example may have them, and must replay alike.
 #[test]
-fn a_double_quoted_string_is_rejected() -> Result<()> {
-    let original = Member::inheriting("CREATE TABLE t (a)")?;
-    for mut member in [original.copy()?, original] {
-        for sql in [
-            r#"CREATE INDEX i ON t (a) WHERE a = "text""#,
-            r#"CREATE TABLE u (a CHECK (a != "te""xt"))"#,
-            r#"INSERT INTO t VALUES ("text")"#,
-            r#"ALTER TABLE t ADD b AS ("text")"#,
-            r#"ALTER TABLE t ADD b CHECK (b != "text")"#,
-            r#"ALTER TABLE t ADD CHECK (a != "text")"#,
-        ] {
-            member.execute(sql)?.expect_err(sql);
-        }
-        member.query(r#"SELECT "text""#).expect_err("it is no column");
-        member.execute(r#"INSERT INTO "t" ("a") VALUES ('"text"')"#)??;
-    }
-    Ok(())
+fn a_statement_may_have_a_double_quoted_string() -> Result<()> {
+    let mut member = Member::new()?;
+    member.execute(r#"CREATE TABLE t (a CHECK (a != "lost"))"#)??;
+    member.execute(r#"CREATE INDEX i ON t (a) WHERE a = "open""#)??;
+    member.execute(r#"INSERT INTO t VALUES ("open")"#)??;
+    assert_eq!(member.query(r#"SELECT count(*) FROM t WHERE a = "open""#)?, number(1));
+    member.execute("ALTER TABLE t ADD open")?.expect_err("it would change the index");
+    member.copy().map(drop)
 }
 
 #[test]
