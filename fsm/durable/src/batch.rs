@@ -129,6 +129,8 @@ impl Executed<'_> {
                     observers.retain_mut(|observer| observer.executed(context, bytes, &result));
                 }
                 Effect::Replaced => observers.clear(),
+                // Nobody would ask for the result, except for a hash that is then computed on demand.
+                Effect::Examined(..) if !view.examiner().is_attached() => {}
                 Effect::Examined(kind, work) => {
                     if let Some(reservation) = view.examiner().reserve(kind, index) {
                         reservation.start(work);

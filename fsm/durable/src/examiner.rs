@@ -1,6 +1,7 @@
 //! Runs one member's part of the comparisons and trials, and applies their verdicts to it.
 //!
-//! Invariant: applying never waits for this work. A member that is still busy with an earlier entry abstains.
+//! Invariant: applying waits only while the state is captured, and never for this work. A member that is still busy with
+//! an earlier entry abstains.
 //!
 //! Invariant: a member judges only a hash that it has computed itself, against the verdict for the same entry.
 
@@ -64,7 +65,7 @@ struct Record {
 
 #[derive(Default)]
 struct Findings {
-    /// `None` without a host. The work then runs at once, and verdicts have no effect.
+    /// `None` without a host. The work on a database then runs at once, and verdicts have no effect.
     spawn: Option<Spawn>,
     /// The kinds of the jobs that have not ended, even if they are cancelled.
     running: Vec<Kind>,
@@ -73,6 +74,8 @@ struct Findings {
     last_trial: Option<Index>,
     /// The latest entry at which the members have agreed.
     agreed_at: Index,
+    /// The latest one at which this member has had the agreed hash. It is lower after the member has abstained.
+    confirmed_at: Index,
     standing: Standing,
     /// `None` after a failed write, which may or may not have taken effect.
     stored: Option<Standing>,
@@ -93,6 +96,7 @@ impl Findings {
             return;
         };
         if own == agreed {
+            self.confirmed_at = self.confirmed_at.max(at);
             self.is_unconfirmed = false;
             self.standing.is_copy = false;
         } else {
@@ -117,7 +121,7 @@ impl Findings {
         };
         format!(
             "replicas hold different states at entry {at}, and no majority says which is right.{hash}{origin} Start the \
-             members that are down. If none is, a database is damaged, or `apply` depends on a clock, on randomness or \
+             members that are down, with the same build as this one. If none is down, a database is damaged, or `apply` depends on a clock, on randomness or \
              on the order of a `HashMap`: fix it, and recover the cluster from the member whose state you want to keep"
         )
     }
@@ -157,6 +161,10 @@ impl Examiner {
         Ok(())
     }
 
+    pub(crate) fn is_attached(&self) -> bool {
+        self.findings().spawn.is_some()
+    }
+
     /// The work at an entry that this member has applied.
     #[must_use]
     pub fn progress(&self, at: Index) -> Progress {
@@ -171,6 +179,17 @@ impl Examiner {
         self.findings().last_trial
     }
 
+    /// The latest entry at which the members have agreed, since this member has started.
+    #[must_use]
+    pub fn agreed_at(&self) -> Index {
+        self.findings().agreed_at
+    }
+
+    /// Ends a dispute from before the start, for a member whose comparisons are turned off.
+    pub fn forget_dispute(&self) {
+        self.findings().standing.disputed_at = None;
+    }
+
     /// See [`Report::is_witness`](crate::verdict::Report::is_witness).
     #[must_use]
     pub fn is_witness(&self) -> bool {
@@ -182,7 +201,9 @@ impl Examiner {
     #[must_use]
     pub fn doubt(&self) -> Option<u64> {
         let findings = self.findings();
-        let is_in_doubt = findings.is_unconfirmed || findings.standing.disputed_at.is_some();
+        let is_in_doubt = findings.is_unconfirmed
+            || findings.confirmed_at < findings.agreed_at
+            || findings.standing.disputed_at.is_some();
         (is_in_doubt && !findings.running.contains(&Kind::Hash)).then_some(findings.doubts)
     }
 
@@ -199,6 +220,10 @@ impl Examiner {
     pub fn cancel(&self) {
         let mut findings = self.findings();
         self.leases.cancel();
+        // The hash is lost, and its verdict may be too.
+        let is_open =
+            |it: &Record| it.kind == Kind::Hash && (it.result.is_none() || it.agreed.is_none());
+        findings.is_unconfirmed |= findings.records.values().next_back().is_some_and(is_open);
         findings.records.retain(|_, record| record.result.is_some());
     }
 

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -33,7 +33,11 @@ pub(crate) struct Leases(Arc<Shared>);
 impl Leases {
     pub(crate) fn take(&self) -> Lease {
         *self.0.held() += 1;
-        Lease { shared: Arc::clone(&self.0), epoch: self.0.epoch.load(SeqCst) }
+        Lease {
+            shared: Arc::clone(&self.0),
+            epoch: self.0.epoch.load(SeqCst),
+            is_held: true.into(),
+        }
     }
 
     /// Cancels every lease that has been taken.
@@ -48,10 +52,11 @@ impl Leases {
     }
 }
 
-/// Accompanies work for as long as that may use the state's files.
+/// Tells work whether it is cancelled. It is held for as long as that work may use the state's files.
 pub(crate) struct Lease {
     shared: Arc<Shared>,
     epoch: u64,
+    is_held: AtomicBool,
 }
 
 /// The kind is the one with which a backup reports a state that cannot be read now.
@@ -66,6 +71,14 @@ impl Lease {
 
     pub(crate) fn check(&self) -> io::Result<()> {
         if self.is_cancelled() { Err(cancelled()) } else { Ok(()) }
+    }
+
+    /// Call it once the work has dropped its reader. The rest of it can still be cancelled.
+    pub(crate) fn release(&self) {
+        if self.is_held.swap(false, SeqCst) {
+            *self.shared.held() -= 1;
+            self.shared.released.notify_all();
+        }
     }
 
     /// Runs work on another thread, and waits until it has ended or the lease is cancelled. A panic is passed on.
@@ -92,8 +105,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        *self.shared.held() -= 1;
-        self.shared.released.notify_all();
+        self.release();
     }
 }
 

@@ -1,8 +1,9 @@
 //! Decides a comparison of the members' states, given their hashes at one entry.
 //!
-//! Invariant: a member is stopped only if a majority of the voters has another hash, and each of them is a witness. A
-//! *witness* has computed its state itself, or has had it confirmed since it installed a snapshot. So a damaged state
-//! does not gain a majority by being copied.
+//! A *witness* has computed its state itself, or has had it confirmed since it installed a snapshot.
+//!
+//! Invariant: a hash is agreed only if witnesses that are a majority of the voters have it, or if all voters have it and
+//! no witness has reported another. So a damaged state does not gain a majority by being copied.
 
 use holdfast_consensus::quorum::reached;
 use holdfast_consensus::{MemberId, Membership};
@@ -28,11 +29,17 @@ pub enum Verdict {
 
 /// A member without a report abstains. Returns `None` if the reports neither differ nor suffice.
 ///
-/// Further reports can change any result except [`Verdict::Agreed`].
+/// While more reports are expected, it finds only a hash that they cannot overturn.
 #[must_use]
-pub fn decide(members: &Membership, reports: &BTreeMap<MemberId, Report>) -> Option<Verdict> {
-    let voters = Vec::from_iter(members.members().into_iter().filter(|it| members.is_voter(*it)));
-    let hashes = Vec::from_iter(voters.iter().filter_map(|voter| Some(reports.get(voter)?.hash)));
+pub fn decide(
+    members: &Membership,
+    reports: &BTreeMap<MemberId, Report>,
+    expects_more: bool,
+) -> Option<Verdict> {
+    // A learner does not vote, but it may have the only correct state.
+    let counts =
+        |(member, report): &(&MemberId, &Report)| members.is_voter(**member) || report.is_witness;
+    let hashes = Vec::from_iter(reports.iter().filter(counts).map(|(_, report)| report.hash));
     let is_witnessed = |hash: &&u64| {
         let witness = Report { hash: **hash, is_witness: true };
         reached(members, |member| u64::from(reports.get(&member) == Some(&witness))) == 1
@@ -40,12 +47,13 @@ pub fn decide(members: &Membership, reports: &BTreeMap<MemberId, Report>) -> Opt
     if let Some(hash) = hashes.iter().find(is_witnessed) {
         return Some(Verdict::Agreed(*hash));
     }
-    let first = *hashes.first()?;
+    let first = *hashes.first().filter(|_| !expects_more)?;
     if hashes.iter().any(|hash| *hash != first) {
         return Some(Verdict::Disputed);
     }
-    // No voter has another state that could be the right one.
-    (hashes.len() == voters.len()).then_some(Verdict::Agreed(first))
+    // If every voter has reported, none has another state that could be the right one.
+    let abstains = |member: &MemberId| members.is_voter(*member) && !reports.contains_key(member);
+    (!members.members().iter().any(abstains)).then_some(Verdict::Agreed(first))
 }
 
 #[cfg(test)]
@@ -65,7 +73,7 @@ mod tests {
     fn of_three(reports: &[Option<Report>]) -> Option<Verdict> {
         let voters = Membership::of_voters((1..=3).map(|id| (MemberId(id), format!("n{id}"))));
         let reports = (1..).zip(reports).filter_map(|(id, it)| Some((MemberId(id), (*it)?)));
-        decide(&voters, &reports.collect())
+        decide(&voters, &reports.collect(), false)
     }
 
     #[test]
@@ -83,5 +91,6 @@ mod tests {
         assert_eq!(of_three(&[None, copy(8), witness(8)]), None);
         assert_eq!(of_three(&[witness(7), copy(8), witness(7)]), Some(Agreed(7)));
         assert_eq!(of_three(&[copy(8), copy(8), copy(8)]), Some(Agreed(8)));
+        assert_eq!(of_three(&[witness(8), copy(8), copy(8), witness(7)]), Some(Disputed));
     }
 }

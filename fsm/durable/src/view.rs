@@ -48,6 +48,8 @@ pub struct Summary {
     pub applied: Index,
     /// It exceeds `applied` while a reopened store replays the log.
     pub highest_applied: Index,
+    /// The last entry at which the members have hashed their states, or tried an upgrade.
+    pub captured_at: Index,
     groups_index: u64,
     pub(crate) own: Arc<Schema>,
     pub(crate) recorded: Option<Arc<Schema>>,
@@ -292,6 +294,7 @@ impl<A: Protocol> View<A> {
         summary.newest_type = metadata.newest_type;
         summary.applied = metadata.applied.index;
         summary.highest_applied = summary.highest_applied.max(summary.applied);
+        summary.captured_at = types.captured_at;
         summary.groups_index = metadata.groups_index.0;
         summary.own = Arc::clone(own);
         if summary.recorded.as_deref() != types.recorded.as_ref() {

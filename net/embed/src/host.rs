@@ -190,8 +190,8 @@ impl<A: Replicated> Host<A> {
     /// Stops this member, and waits until its directory is released. A leader hands over first.
     ///
     /// # Errors
-    /// As [`Host::stopped`]. [`ErrorKind::Unknown`] if your own code still runs after the timeout, which is at least ten
-    /// seconds here. The member has then left its cluster, and releases its directory when that code returns.
+    /// As [`Host::stopped`]. [`ErrorKind::Unknown`] if a command, a reader or a store still runs after the timeout, which is at least ten
+    /// seconds here. The member then takes no more part, and releases its directory when that code returns.
     pub async fn stop(&self) -> Result<(), Error> {
         loop {
             if let Ok(stopped) = env::timeout(self.timeout.max(STOP_WAIT), self.inner.stop()).await

@@ -1,7 +1,7 @@
 //! Starts comparisons of the members' states, collects the hashes, and proposes the verdict.
 //!
 //! The leader compares at an interval. Any member also starts a comparison while its own state is in doubt: after a
-//! restart, after a snapshot, and during a dispute. No write waits for any of this.
+//! restart, after a snapshot, after it has abstained, and during a dispute.
 
 use crate::admin::Survey;
 use crate::clock;
@@ -12,7 +12,7 @@ use crate::proposer::Proposer;
 use crate::question::{Answer, Question};
 use holdfast_consensus::{Index, MemberId, Membership};
 use holdfast_durable::View;
-use holdfast_durable::internal::{Report, Verdict, decide, verdict};
+use holdfast_durable::internal::{Progress, Report, Verdict, decide, verdict};
 use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::collections::BTreeMap;
@@ -20,9 +20,8 @@ use std::time::{Duration, Instant};
 
 /// How often a member checks whether its state is in doubt, and the first pause before it repeats a comparison.
 const POLL: Duration = Duration::from_millis(100);
-/// How long the first comparison waits for hashes that could decide it. Each timeout doubles this, because the time
-/// of an export is unknown until one has ended.
-const FIRST_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a comparison waits for hashes that could decide it, besides the time that exports are known to take.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What a comparison depends on, besides the states.
 #[derive(PartialEq)]
@@ -45,7 +44,8 @@ struct Comparer<'a, A> {
     host: &'a HostCore,
     view: &'a View<A>,
     interval: Duration,
-    patience: Duration,
+    /// True if the hashes differed in the last comparison that this member has started.
+    has_seen_difference: bool,
     /// The builds at the last periodic comparison. Another build may read an unchanged state differently.
     compared: Vec<MemberBuild>,
     retry: Option<Retry>,
@@ -57,7 +57,7 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, interval: 
         host,
         view,
         interval,
-        patience: FIRST_PATIENCE,
+        has_seen_difference: false,
         compared: Vec::new(),
         retry: None,
     };
@@ -73,10 +73,14 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, interval: 
     }
 }
 
-impl<A: Protocol> Comparer<'_, A> {
-    /// Hashing reads the whole state, so the pause grows by a second per megabyte.
+impl<'a, A: Protocol> Comparer<'a, A> {
+    /// Hashing reads the whole state, so it gets a second per megabyte.
+    fn time_by_size(&self) -> Duration {
+        Duration::from_micros(self.view.summary().checkpoint_bytes)
+    }
+
     fn interval(&self) -> Duration {
-        self.interval.max(Duration::from_micros(self.view.summary().checkpoint_bytes))
+        self.interval.max(self.time_by_size())
     }
 
     fn proposer(&self) -> Proposer<'_, A> {
@@ -128,26 +132,64 @@ impl<A: Protocol> Comparer<'_, A> {
     }
 
     async fn try_compare(&mut self) -> Result<Round, CallError> {
+        self.finish_last().await?;
         let at = self.proposer().propose_capture().await?;
-        let host = self.host;
-        let members = host.membership();
-        let mut survey = Survey::new(host, members.members(), Question::Hash(at));
-        let mut decided = None;
-        // A slow member needs no more time after an agreement. It judges its own hash when it has one.
-        while !matches!(decided, Some(Verdict::Agreed(_))) && survey.advance().await {
-            decided = decide(&members, &reports(&survey));
-            if survey.age() >= self.patience {
-                self.patience *= 2;
-                break;
-            }
-        }
+        let members = self.host.membership();
+        let (survey, mut decided) = self.collect(&members, at).await;
         log(&survey, &members, at, decided);
+        let differs = decided == Some(Verdict::Disputed);
+        // A member that has just restarted, or was busy, can decide the next comparison. A dispute would stop all writes.
+        let is_skipped = |answer: &Answer| matches!(answer, Answer::Hash { hash: None, .. });
+        if differs && !self.has_seen_difference && survey.answers().values().any(is_skipped) {
+            decided = None;
+        }
+        self.has_seen_difference = differs;
         if let Some(decided) = decided {
             self.proposer().propose(verdict(at, decided)).await?;
         }
         let has_all_hashes =
             survey.awaited().next().is_none() && reports(&survey).len() == survey.answers().len();
         Ok(Round { is_final: has_all_hashes && !matches!(decided, Some(Verdict::Agreed(_))) })
+    }
+
+    /// Waits for the last comparison, unless it has ended in an agreement. Busy members would otherwise keep missing
+    /// each other's captures. It also concludes a comparison whose member has stopped, or has given up.
+    async fn finish_last(&self) -> Result<(), CallError> {
+        let mut finished = Index(0);
+        loop {
+            let at = self.view.summary().captured_at;
+            if at <= finished.max(self.view.examiner().agreed_at()) {
+                return Ok(());
+            }
+            let (_, decided) = self.collect(&self.host.membership(), at).await;
+            if let Some(agreed @ Verdict::Agreed(_)) = decided
+                && at > self.view.examiner().agreed_at()
+            {
+                self.proposer().propose(verdict(at, agreed)).await?;
+            }
+            finished = at;
+        }
+    }
+
+    /// A slow member needs no more time after an agreement. It judges its own hash when it has one.
+    async fn collect(&self, members: &Membership, at: Index) -> (Survey<'a>, Option<Verdict>) {
+        let mut survey = Survey::new(self.host, members.members(), Question::Hash(at));
+        let mut hashes = BTreeMap::new();
+        let mut limit = PATIENCE + self.time_by_size();
+        // Before the first export has ended, nothing says how long one takes.
+        let is_exporting = || self.view.examiner().progress(at) == Progress::Running;
+        while (survey.age() < limit || hashes.is_empty() && is_exporting())
+            && survey.advance().await
+        {
+            let earlier = std::mem::replace(&mut hashes, reports(&survey));
+            if hashes.len() > earlier.len() {
+                limit = PATIENCE + self.time_by_size().max(2 * survey.age());
+            }
+            if let Some(agreed) = decide(members, &hashes, true) {
+                return (survey, Some(agreed));
+            }
+        }
+        (survey, decide(members, &hashes, false))
     }
 }
 

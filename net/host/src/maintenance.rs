@@ -15,6 +15,9 @@ pub(crate) async fn maintain<A: Protocol>(
     interval: Option<Duration>,
 ) {
     let interval = interval.filter(|interval| *interval != Duration::MAX);
+    if interval.is_none() {
+        view.examiner().forget_dispute();
+    }
     tokio::select! {
         biased;
         _ = host.primary.state.wait_for(Published::is_ending) => {}

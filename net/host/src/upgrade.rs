@@ -14,7 +14,7 @@ use crate::question::{Answer, Question};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::View;
-use holdfast_durable::internal::{Unsupported, can_be_asked, judge};
+use holdfast_durable::internal::{Unsupported, can_be_asked, judge, reports_hashes};
 use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -181,7 +181,14 @@ impl<A: Protocol> Upgrader<'_, A> {
                 self.withhold(Unsupported { member: members.name_of(member), problem });
             }
         }
+        let reports_hash = |member| {
+            builds
+                .iter()
+                .any(|it| it.member == member && it.runs.as_ref().is_some_and(reports_hashes))
+        };
         let result = |(member, answer): (&MemberId, &Answer)| match answer {
+            // A database of Holdfast 0.1.5 reports every success like this, so it cannot be compared.
+            Answer::Trial(Some(Ok(0))) if !reports_hash(*member) => None,
             Answer::Trial(trial) => Some((members.name_of(*member), trial.clone()?)),
             _ => None,
         };

@@ -67,6 +67,7 @@ pub(super) fn write<S: Store>(
     let reader = state.app.reader().map_err(io_error)?;
     drop(state);
     let export = write_file::<S>(&header, reader, file, check)?;
+    lease.release();
     if S::VERIFY_BACKUPS {
         let name = format!("{:016x}", call.nonce);
         try_import::<S>(&folders, &name, (file, export), check).map_err(|error| {

@@ -63,7 +63,7 @@ impl<S: Store> Stored for OnDisk<S> {
             return Ok(());
         };
         let reader = store.reader().map_err(|error| TrialError::Unavailable(error.to_string()))?;
-        scratch::trial::<S>(folders, &state.metadata, reader, lease).map(drop)
+        scratch::trial::<S>(folders, "start", &state.metadata, reader, lease).map(drop)
     }
 }
 

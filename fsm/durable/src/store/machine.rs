@@ -302,7 +302,8 @@ impl<S: Store> StoreMachine<S> {
                 let folders = self.folders.clone();
                 let metadata = state.metadata.clone();
                 Box::new(move |lease| {
-                    let trial = scratch::trial::<S>(&folders, &metadata, reader, lease);
+                    let trial =
+                        scratch::trial::<S>(&folders, &at.0.to_string(), &metadata, reader, lease);
                     trial.map_err(|error| error.to_string())
                 })
             }
@@ -367,6 +368,8 @@ impl<S: Store> StateMachine for StoreMachine<S> {
             });
         }
         self.applied.skipped += skipped;
+        // A restart does not replay a verdict that has committed. If this fails, the next call reports that.
+        drop(self.view.examiner().store_standing(&self.folders.disk));
         Ok(self.applied)
     }
 

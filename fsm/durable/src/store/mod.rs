@@ -119,8 +119,8 @@ pub trait Store: Sized + Send + Sync + 'static {
 
     /// Makes every committed transaction durable. This member applies no commands meanwhile.
     ///
-    /// If it fails for another reason than a full disk, Holdfast never opens these files again. It rebuilds the database
-    /// from the snapshot and the log.
+    /// If it fails while the disk is not full, Holdfast never opens these files again. It rebuilds the database from the
+    /// snapshot and the log.
     fn sync(&self) -> Result<()>;
 
     /// Returns all notes, in any order.

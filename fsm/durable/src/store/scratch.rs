@@ -12,7 +12,7 @@ use crate::cursor::Cursor;
 use crate::format::BUFFER_BYTES;
 use crate::lease::Lease;
 use crate::state::{Metadata, State};
-use crate::trial::{TrialError, run_pending};
+use crate::trial::{TrialError, pending, run_pending};
 use holdfast_disk::{DiskFile, is_full};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
@@ -91,6 +91,7 @@ impl<'a> Scratch<'a> {
         let output = Checked { file: Cursor::new(&file, 0), check: &|| check_room(disk, 0) };
         let mut output = BufWriter::with_capacity(BUFFER_BYTES, output);
         stream::export::<S>(reader, &mut output, &|| lease.check())?;
+        lease.release();
         output.flush()?;
         let store = self.import(Cursor::new(&file, 0), file.len()?, &|| lease.check())?;
         // The migration may need the space.
@@ -130,14 +131,21 @@ fn uncopied(error: io::Error) -> TrialError {
     })
 }
 
-/// Migrates a copy of the database that `reader` shows, and returns the hash of the result.
+/// Migrates a copy of the database that `reader` shows, and returns the hash of the result. The copy's folder has this
+/// `name`.
 pub(super) fn trial<S: Store>(
     folders: &Folders,
+    name: &str,
     metadata: &Metadata,
     reader: S::Reader,
     lease: &Lease,
 ) -> Result<u64, TrialError> {
-    let scratch = Scratch::new(folders, &metadata.applied.index.0.to_string()).map_err(uncopied)?;
+    // Only the commands or the replies have changed.
+    if pending::<OnDisk<S>>(metadata).is_empty() {
+        let hashed = hash::of_export::<S>(reader, &|| lease.check());
+        return hashed.map(Hashed::hash).map_err(|it| TrialError::Unavailable(it.to_string()));
+    }
+    let scratch = Scratch::new(folders, name).map_err(uncopied)?;
     let mut store = scratch.copy::<S>(reader, lease).map_err(uncopied)?;
     let hashed = lease.check().and_then(|()| {
         scratch.migrate(&mut store, metadata)?;
