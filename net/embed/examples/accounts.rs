@@ -18,6 +18,9 @@ const NOTES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("holdfast_note
 /// The operating system also caches the file, so this can be small.
 const CACHE_BYTES: usize = 8 << 20;
 
+/// A program can choose another size for the cache with `Builder::store_settings`.
+pub(crate) struct CacheBytes(pub(crate) usize);
+
 pub(crate) struct Accounts(pub(crate) Database);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,10 +37,12 @@ impl Store for Accounts {
     type Reader = ReadTransaction;
 
     const NAME: &'static str = "accounts";
+    const VERIFY_BACKUPS: bool = true;
 
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("accounts.redb");
-        Ok(Self(Database::builder().set_cache_size(CACHE_BYTES).create(path)?))
+        let CacheBytes(cache_bytes) = directory.settings().unwrap_or(&CacheBytes(CACHE_BYTES));
+        Ok(Self(Database::builder().set_cache_size(*cache_bytes).create(path)?))
     }
 
     fn begin(&mut self) -> Result<WriteTransaction> {

@@ -2,9 +2,13 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod comparisons;
 mod examples;
+mod failing_store;
+mod hooked;
 mod members;
 mod migrations;
 mod port;
 mod stores;
 mod upgrades;
+mod usable;

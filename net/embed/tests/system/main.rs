@@ -9,6 +9,9 @@ mod cluster;
 mod commands;
 mod documentation;
 mod events;
+#[path = "../hooked.rs"]
+mod hooked;
+mod hung_store;
 mod port;
 mod processes;
 mod queue;
@@ -17,3 +20,4 @@ mod released_store;
 mod releases;
 mod stock;
 mod tutorial;
+mod two_clusters;
