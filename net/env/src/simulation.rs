@@ -69,6 +69,10 @@ pub trait Simulation: Sync {
     fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>);
     /// The delays before a blocking job of this kind runs, and before its result arrives.
     fn latency(&self, job: &'static str) -> (Duration, Duration);
+    /// The time that slow code has used since the last call. A job runs in one step, so its result waits for this.
+    fn take_cost(&self) -> Option<Pin<Box<dyn Future<Output = ()>>>> {
+        None
+    }
     /// What the running task must wait for at this point.
     fn delay(&self, wait: Wait) -> Option<Pending<()>>;
     /// The disk of the machine, and the path of `dir` on it.

@@ -100,7 +100,12 @@ pub(crate) fn start_job(kind: &'static str, job: Box<dyn FnOnce() -> Job + Send>
     let (before, after) = simulation.latency(kind);
     simulation.spawn_blocking(Box::pin(async move {
         sleep(before).await;
+        // Code outside this job has caused that cost.
+        drop(simulation.take_cost());
         let report = job();
+        if let Some(cost) = simulation.take_cost() {
+            cost.await;
+        }
         sleep(after).await;
         report();
     }));

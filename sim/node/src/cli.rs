@@ -9,7 +9,7 @@ use crate::frequency::Frequency;
 use holdfast_sim::campaign::driver::{nondeterminism, parse_seeds, run_seeds};
 use holdfast_sim::input::Input;
 use holdfast_sim::tape::Tape;
-use holdfast_sim_node::{Run, Source, log_prefix, run, shrink};
+use holdfast_sim_node::{Run, Source, log_prefix, plan_of, run, shrink};
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,6 +22,9 @@ pub(crate) struct Campaign {
     /// One seed, or a range A..B that excludes B.
     #[arg(long, value_parser = parse_seeds, default_value = "0..20")]
     seeds: Range<u64>,
+    /// Run only those of the seeds that have this plan, such as `embedded`.
+    #[arg(long)]
+    plan: Option<String>,
     /// The number of threads. It does not affect the results.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
@@ -66,7 +69,12 @@ impl Campaign {
             }
             self.keep_going || failures.is_empty()
         };
-        run_seeds(self.seeds, self.jobs.into(), run_seed, collect).map_err(|e| e.to_string())?;
+        let has_plan = |seed: &u64| self.plan.as_ref().is_none_or(|it| it == plan_of(*seed));
+        let seeds = self.seeds.clone().filter(has_plan);
+        if let Some(plan) = self.plan.as_ref().filter(|_| seeds.clone().next().is_none()) {
+            return Err(format!("none of these seeds has the plan `{plan}`"));
+        }
+        run_seeds(seeds, self.jobs.into(), run_seed, collect).map_err(|e| e.to_string())?;
         let (count, rare) = (frequency.seeds, frequency.rare());
         if self.json {
             let failure = |(seed, it): (&u64, &holdfast_sim::check::Violation)| serde_json::json!({ "seed": seed, "property": it.property, "evidence": it.evidence });

@@ -43,5 +43,6 @@ mod world;
 pub use clients::generated_methods;
 pub use embedded::embedded_methods;
 pub use marks::MARKS;
+pub use plan::plan_of;
 pub use run::{Run, Source, log_prefix, run};
 pub use shrink::shrink;

@@ -67,6 +67,13 @@ const TURNS: [(&str, Stage); 41] = [
     ("slowness", Stage::Idle),
 ];
 
+/// The name of the plan that this seed draws.
+#[must_use]
+pub fn plan_of(seed: u64) -> &'static str {
+    let turn = usize::try_from(seed % TURNS.len() as u64).expect("there are few plans");
+    TURNS[turn].0
+}
+
 impl Plan {
     /// Draws the plan of this turn. A tape may name any other.
     pub(crate) fn draw(choices: &mut Choices, turn: u64) -> Self {

@@ -18,6 +18,12 @@ const ELECTIONS: u64 = 8;
 /// about seven terms of three steps to reach the longest delay, and a split vote at the end costs as much again.
 const DELAYS: u64 = 60;
 
+/// The bound if no member that counts is slow.
+pub(crate) const fn usual_bound(world: &World) -> Micros {
+    let setup = &world.setup;
+    ELECTIONS * setup.election() + DELAYS * (2 * setup.network_latency + setup.disk_latency)
+}
+
 /// What lasting faults add to the work of one machine.
 #[derive(Copy, Clone, Debug, Default)]
 pub(crate) struct Delay {
@@ -41,8 +47,8 @@ pub(crate) struct View {
     pub(crate) leaders: Vec<usize>,
     /// The term of each machine.
     pub(crate) terms: Vec<Term>,
-    /// The configured duration of read leases, which a new leader must wait out.
-    pub(crate) lease: Micros,
+    /// A wait that is promised besides elections, such as the duration of read leases, which a new leader waits out.
+    pub(crate) grace: Micros,
 }
 
 impl View {
@@ -155,7 +161,8 @@ impl<'a> Progress<'a> {
 
     fn runs(&self, member: usize) -> bool {
         let machine = &self.world.machines[member];
-        self.world.is_running(machine) && machine.node().is_some()
+        self.world.is_running(machine)
+            && (machine.node().is_some() || crate::embedded::has_started(self.world, machine))
     }
 
     /// The delay of the slowest member of the fastest majority, if a majority runs.
@@ -171,9 +178,7 @@ impl<'a> Progress<'a> {
     }
 
     fn bound(&self, member: usize, view: &View) -> Micros {
-        let setup = &self.world.setup;
-        let usual = 2 * setup.network_latency + setup.disk_latency;
-        ELECTIONS * setup.election() + view.lease + DELAYS * (usual + self.delay(member))
+        usual_bound(self.world) + view.grace + DELAYS * self.delay(member)
     }
 
     fn audit(&self) -> Result<(), String> {

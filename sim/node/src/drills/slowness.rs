@@ -42,7 +42,7 @@ fn view(world: &World) -> View {
         voters: voters.filter(|ids| !ids.is_empty()).map(machines).collect(),
         leaders,
         terms: group.replicas.iter().map(|it| it.term).collect(),
-        lease: truth.lease,
+        grace: truth.lease,
     }
 }
 

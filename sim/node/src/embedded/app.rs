@@ -1,11 +1,10 @@
-//! Three builds of an application, whose `apply` checks each command against one history.
+//! An application whose `apply` checks each command against one history.
 
 use crate::check::broken;
 use crate::world::world;
-use holdfast::{App, Context, OnDisk};
+use holdfast::{App, Context};
 use holdfast_consensus::{Body, Entry, Membership};
 use holdfast_durable::internal::decode_command;
-use holdfast_sim::lab::Journaled;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +17,9 @@ pub(super) struct Append {
     pub(super) term: Option<u64>,
     pub(super) needs: u16,
     pub(super) padding: String,
+    /// The old build lacks it, so a command that sets it needs a later version.
+    #[serde(default)]
+    pub(super) label: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,59 +52,16 @@ impl holdfast_durable::App for Data {
 }
 
 impl Data {
-    fn append(&mut self, append: Append, context: Context, window: Duration) -> usize {
+    pub(super) fn migrate_to(&mut self, context: &Context) {
+        self.versions.push((context.version(), context.index()));
+    }
+
+    pub(super) fn append(&mut self, append: Append, context: Context, window: Duration) -> usize {
         self.versions.extend(self.versions.is_empty().then_some((context.version(), 0)));
         self.ids.push(append.id);
         let why = world().history().on_apply(Step { append, context, after: self.clone() }, window);
         why.inspect(|why| world().fail("embedded-apply", format!("{context:?} {why}: {self:?}")));
         self.ids.len() - 1
-    }
-}
-
-/// The order of the second field is the only difference of a member that diverges.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Versioned<const V: u16>(Data, Vec<bool>);
-
-/// The same build on a store.
-pub(super) type Stored<const V: u16> = OnDisk<Journaled<Versioned<V>>>;
-
-impl<const V: u16> std::borrow::Borrow<Data> for Versioned<V> {
-    fn borrow(&self) -> &Data {
-        &self.0
-    }
-}
-
-impl<const V: u16> std::borrow::Borrow<Data> for Stored<V> {
-    fn borrow(&self) -> &Data {
-        &self.state().0
-    }
-}
-
-impl<const V: u16> App for Versioned<V> {
-    type Command = Append;
-    type Reply = usize;
-    const NAME: &'static str = "journal";
-    const VERSION: u16 = V;
-    const RETRY_WINDOW: Duration = Duration::from_secs(2);
-    const VERIFY_IN_FULL: bool = V == 1;
-
-    fn needs(append: &Append) -> u16 {
-        append.needs
-    }
-
-    fn apply(&mut self, append: Append, context: &Context) -> usize {
-        assert!(context.version() <= V, "an old build runs in an upgraded cluster");
-        let odd = world().embedded.diverges.get() == world().current_machine().map(|it| it.number);
-        self.1 = vec![odd, !odd];
-        self.0.append(append, *context, Self::RETRY_WINDOW)
-    }
-
-    fn migrate(&mut self, context: &Context) {
-        self.0.versions.push((context.version(), context.index()));
-    }
-
-    fn cheap_clone(&self) -> Option<Self> {
-        (world().setup.turn % 8 < 4).then(|| self.clone())
     }
 }
 

@@ -1,7 +1,8 @@
 //! The program that embeds a host. It makes each call, and checks the result against the documentation.
 
 use super::app::{Append, Data};
-use super::{Method, Outcome};
+use super::builds::{Command, OLD};
+use super::{Method, Outcome, divergence};
 use crate::check::broken;
 use crate::slots::Slot;
 use crate::world::World;
@@ -9,12 +10,12 @@ use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::process::PEER_PORT;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use holdfast::store::Replicated;
-use holdfast::{Builder, Error, ErrorKind, Host, Leadership, Remedy, Role};
+use holdfast::{Builder, Error, ErrorKind, Host, Leadership, Role};
 use holdfast_durable::internal::version_of;
 use holdfast_host::{AppMachine, CallError, internal::Listener};
 use std::future::poll_fn;
 use std::task::{Context, Poll};
-use std::{any::Any, borrow, cell::RefCell, time::Duration};
+use std::{any::Any, borrow, cell::RefCell, rc::Rc, time::Duration};
 
 /// Ends the run at the first rule that is broken.
 macro_rules! check {
@@ -29,7 +30,13 @@ fn data(app: &impl borrow::Borrow<Data>) -> &Data {
     app.borrow()
 }
 
+/// Longer than any bound on progress, so that the checker judges a probe before it times out.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
+
 fn timeout(call: Slot) -> Duration {
+    if Method::of(&call) == Method::Probe {
+        return PROBE_TIMEOUT;
+    }
     Duration::from_millis(call.pick("timeout", &[1_000, 1_000, 30, 100, 400, 1_500, 4_000]))
 }
 
@@ -42,7 +49,7 @@ struct Member<'a, A: Replicated> {
     leadership: RefCell<Option<Leadership<A>>>,
 }
 
-pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>>(
+pub(super) async fn run<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>>(
     world: &World,
     machine: &Machine,
     peers: Listener,
@@ -55,7 +62,7 @@ pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow:
         )
         .timing(ms(setup.timing.heartbeat_ms), ms(setup.timing.election_min_ms))
         .snapshot_entries(setup.snapshot_entries)
-        .compare_states(ms(400))
+        .compare_states(shared.divergence.interval())
         .peer_token(&"a".repeat(32));
     builder = match shared.is_restored.get() {
         true => builder.restore_from("backup"),
@@ -74,6 +81,9 @@ pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow:
     let (sender, mut inbox) = tokio::sync::mpsc::unbounded_channel();
     let mut calls = Vec::new();
     shared.inboxes.borrow_mut().insert(machine.number, sender);
+    let host = member.host.clone();
+    let status: Rc<dyn Fn() -> holdfast::Status> = Rc::new(move || host.status());
+    shared.statuses.borrow_mut().insert(machine.number, Rc::downgrade(&status));
     let serve = poll_fn(|cx| {
         while let Poll::Ready(Some((call, reply))) = inbox.poll_recv(cx) {
             calls.push(member.serve(call).map(|outcome| drop(reply.send(outcome))).boxed_local());
@@ -94,13 +104,7 @@ pub(super) async fn run<A: Replicated<Command = Append, Reply = usize> + borrow:
     .await;
     let (read, status) = (member.host.read_stale(|_| ()).await, member.host.status());
     check!(member, status, "serves after its stop" unless read.is_err() && status.leader.is_none() && !status.is_ready(),);
-    if shared.diverges.get() == Some(machine.number)
-        && end.as_ref().is_err_and(|it| it.remedy() == Some(Remedy::Replace))
-    {
-        machine.may_fail.set(true);
-        machine.is_enabled.set(false);
-    }
-    end
+    end.inspect_err(|error| divergence::on_stop(world, machine, error))
 }
 
 /// Polls the calls in the order of their arrival, and removes those that end.
@@ -110,7 +114,7 @@ fn poll_in_order(calls: &mut Vec<LocalBoxFuture<'_, ()>>, cx: &mut Context<'_>) 
     calls.retain_mut(|call| call.poll_unpin(cx).is_pending());
 }
 
-impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {
+impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Member<'_, A> {
     /// The number of commands that it has applied, even if its store has lost some since.
     fn applied(&self) -> usize {
         let view = self.inner.view();
@@ -160,6 +164,10 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
         let (least, data) = match (Method::of(&call), self.plain(call)) {
             (Method::Read, Some(plain)) => (known, plain.read(Data::clone, timeout(call)).await?),
             (Method::Read, None) => (known, host.read(copy).await?),
+            (Method::Probe, _) => {
+                self.write(&host, call).await?;
+                (known + 1, host.read(copy).await?)
+            }
             (Method::ReadStale, _) => (0, host.read_stale(copy).await?),
             (Method::Wait, _) => {
                 host.wait_for(move |it| data(it).ids.len() > known).await?;
@@ -195,7 +203,8 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
         let (id, mut sent) =
             (self.world.executor.new_id(), self.world.embedded.requests.borrow_mut());
         let needs = call.pick("needs", &[0, 0, 0, 1, 2, 3]).min(A::VERSION);
-        let new = Append { id, term, needs, ..Append::default() };
+        let label = (needs > OLD).then_some(id);
+        let new = Append { id, term, needs, label, ..Append::default() };
         let mut known = sent.iter().rev().filter(|it| it.needs <= A::VERSION);
         match (
             Method::of(&call),
@@ -211,6 +220,7 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
                 Append { request: call.pick("request", &[None, Some(id.into())]), ..new }
             }
             (Method::Oversized, _) => Append { padding: "x".repeat(1 << 20), ..new },
+            (Method::Probe, _) => Append { id, ..Append::default() },
             _ => new,
         }
     }
@@ -233,10 +243,11 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
         let attempts = if is_repeated { 100 } else { 1 };
         world.history().allow(*id, attempts);
         let rejected = || check!(self, call, "rejects a command that has taken effect" unless world.history().allow(*id, -attempts),);
+        let command = A::Command::from(append.clone());
         let execute = async {
             match request {
-                Some(request) => host.execute_once(*request, &append).await,
-                None => host.execute(&append).await,
+                Some(request) => host.execute_once(*request, &command).await,
+                None => host.execute(&command).await,
             }
         };
         let result = match (method, &leadership, self.plain(call)) {
@@ -248,7 +259,7 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
                     }
                 })?)
             }
-            (Method::Fenced, Some(it), _) => it.execute(&append).await,
+            (Method::Fenced, Some(it), _) => it.execute(&command).await,
             (_, Some(it), _) => it.run_until_lost(execute).await.ok_or("the term has ended")?,
             _ => execute.await,
         };
@@ -269,7 +280,7 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
                 ErrorKind::LeadershipLost => {
                     (leadership.is_some_and(|it| it.lost().now_or_never().is_some()), false)
                 }
-                ErrorKind::Diverged => (world.embedded.diverges.get().is_some(), false),
+                ErrorKind::Diverged => (world.embedded.divergence.has_begun(), false),
                 _ => (self.inner.status().is_ending(), false),
             };
             check!(self, (call, error),
@@ -298,9 +309,10 @@ impl<A: Replicated<Command = Append, Reply = usize> + borrow::Borrow<Data>> Memb
         for position in first..=applied {
             let (next, history) =
                 (commands.next().now_or_never().transpose()?, self.world.history());
-            let next = next.as_ref().map(|it| (&it.command, it.context, it.reply));
-            let step =
-                history.steps[..applied].get(position).map(|it| (&it.append, it.context, position));
+            let next = next.as_ref().map(|it| (it.command.clone().into(), it.context, it.reply));
+            let step = history.steps[..applied]
+                .get(position)
+                .map(|it| (it.append.clone(), it.context, position));
             check!(self, (next, step), "announces another command than it has applied" unless next == step,);
         }
         Ok(())

@@ -1,22 +1,44 @@
 //! Generates calls, membership changes, upgrades and disasters for a cluster of the crate `holdfast`.
 
 mod app;
+mod builds;
+mod divergence;
+mod faults;
+mod faulty;
+mod lasting;
 mod member;
+mod scenario;
+mod steady;
+mod upgrade;
+
+pub(crate) use divergence::on_job;
+pub(crate) use faults::{delay_of_job, take_cost};
 
 use crate::slots::{Slot, Slots, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
-use app::{Data, History, Stored, Versioned};
-use holdfast_consensus::{Entry, MemberId};
+use app::{Data, History};
+use builds::{NEW, OLD, Stored, Versioned};
+use holdfast::Status;
+use holdfast_consensus::{Entry, MemberId, Micros};
 use holdfast_host::internal::Listener;
 use holdfast_sim::choices::{Actor, Stream};
+use scenario::Scenario;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{rc::Rc, time::Duration};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// Its decisions have their own places on the tape.
 pub(crate) const ACTOR: Actor = Actor::Client(99);
+
+/// After a crash, a voter may wait 30 seconds for an absent one.
+const PATIENCE: Micros = 60 * SECOND;
+/// The fewest voters that have a majority without one of them.
+const MAJORITY_WITHOUT_ONE: usize = 3;
+/// The pause between two attempts.
+const POLL: Micros = 50 * MILLISECOND;
 
 methods! {
     Execute "host-execute" 20,
@@ -39,6 +61,7 @@ methods! {
     Replace "host-replace" 2,
     Status "host-status" 0,
     Ready "host-ready" 0,
+    Probe "host-probe" 0,
 }
 
 /// The methods of an embedded host that can succeed.
@@ -59,8 +82,11 @@ pub(crate) struct Embedded {
     pub(crate) leader: Cell<Option<usize>>,
     /// The number of commands in the last backup, and its file.
     pub(crate) backup: RefCell<Option<(usize, Vec<u8>)>>,
-    /// The machine on which `apply` is not deterministic.
-    diverges: Cell<Option<usize>>,
+    /// Each reads the status of a host, from its start until its process ends.
+    statuses: RefCell<BTreeMap<usize, Weak<dyn Fn() -> Status>>>,
+    scenario: Cell<Scenario>,
+    faults: faults::Faults,
+    divergence: divergence::Divergence,
     /// The machines that recover their directory, or set it aside, before they start.
     is_lost: RefCell<BTreeSet<usize>>,
     is_restored: Cell<bool>,
@@ -80,10 +106,10 @@ pub(crate) async fn process(world: &World, machine: &Machine, peers: Listener) -
     holdfast_durable::internal::IS_SIMULATED.set(true);
     Ok(match machine.outdated_until.get() {
         _ if is_plain(world) => member::run::<Data>(world, machine, peers).await,
-        0 if has_store(world) => member::run::<Stored<3>>(world, machine, peers).await,
-        _ if has_store(world) => member::run::<Stored<1>>(world, machine, peers).await,
-        0 => member::run::<Versioned<3>>(world, machine, peers).await,
-        _ => member::run::<Versioned<1>>(world, machine, peers).await,
+        0 if has_store(world) => member::run::<Stored<NEW>>(world, machine, peers).await,
+        _ if has_store(world) => member::run::<Stored<OLD>>(world, machine, peers).await,
+        0 => member::run::<Versioned<NEW>>(world, machine, peers).await,
+        _ => member::run::<Versioned<OLD>>(world, machine, peers).await,
     }?)
 }
 
@@ -117,6 +143,21 @@ fn enabled(world: &World) -> Vec<&Machine> {
     world.machines.iter().filter(|it| it.is_enabled.get()).collect()
 }
 
+/// The enabled machines that vote in the committed configuration.
+fn voters(world: &World) -> Vec<&Machine> {
+    Vec::from_iter(enabled(world).into_iter().filter(|it| seat(world, it).is_some_and(|it| it.1)))
+}
+
+/// True if the machine's process has started its host.
+pub(crate) fn has_started(world: &World, machine: &Machine) -> bool {
+    world.embedded.statuses.borrow().get(&machine.number).is_some_and(|it| it.strong_count() > 0)
+}
+
+fn status(world: &World, machine: &Machine) -> Option<Status> {
+    let read = world.embedded.statuses.borrow().get(&machine.number)?.upgrade()?;
+    Some(world.executor.enter(machine.process()?, &*read))
+}
+
 /// The result is lost if the machine has no process, or if that ends.
 fn send(world: &World, machine: &Machine, call: Slot) -> oneshot::Receiver<Outcome> {
     let (reply, result) = oneshot::channel();
@@ -124,33 +165,74 @@ fn send(world: &World, machine: &Machine, call: Slot) -> oneshot::Receiver<Outco
     result
 }
 
-/// Repeats an attempt until it succeeds. After a crash, a voter may wait 30 seconds for an absent one.
-async fn until(world: &World, what: &str, mut attempt: impl AsyncFnMut() -> Outcome) {
+/// Repeats an attempt until it succeeds.
+async fn until(world: &World, what: &str, attempt: impl AsyncFnMut() -> Outcome) {
+    within(world, PATIENCE, what, attempt).await;
+}
+
+async fn within(
+    world: &World,
+    limit: Micros,
+    what: &str,
+    mut attempt: impl AsyncFnMut() -> Outcome,
+) {
     let mut last = "it does not return".into();
     let repeat = async {
         while let Err(why) = attempt().await {
             last = why;
-            sleep(50 * MILLISECOND).await;
+            sleep(POLL).await;
         }
     };
-    let done = holdfast_env::timeout(Duration::from_secs(60), repeat).await;
+    let done = holdfast_env::timeout(Duration::from_micros(limit), repeat).await;
     world.check("embedded-progress", done.map_err(|_| format!("`{what}` fails: {last}")));
 }
 
+/// Waits for a condition that need not occur. Returns whether it has.
+async fn occurs(world: &World, limit: Micros, condition: impl Fn() -> bool) -> bool {
+    let end = world.now() + limit;
+    while !condition() && world.now() < end {
+        sleep(POLL).await;
+    }
+    condition()
+}
+
+/// Makes one call.
+async fn call(world: &World, machine: &Machine, method: Method) -> Outcome {
+    send(world, machine, Slot::plain(world, method.name())).await?
+}
+
+/// Makes one call that names the `target`.
+async fn call_about(world: &World, machine: &Machine, method: Method, target: &Machine) -> Outcome {
+    let call = Slot { target: target.number, ..Slot::plain(world, method.name()) };
+    send(world, machine, call).await?
+}
+
+async fn make_leader(world: &World, machine: &Machine) {
+    until(world, "a transfer", async || {
+        call_about(world, machine, Method::Transfer, machine).await
+    })
+    .await;
+}
+
 async fn on_each(world: &World, methods: &[Method]) {
-    for kind in methods.iter().map(|it| it.name()) {
+    for method in methods {
         for machine in enabled(world) {
-            until(world, kind, async || send(world, machine, Slot::plain(world, kind)).await?)
-                .await;
+            until(world, method.name(), async || call(world, machine, *method).await).await;
         }
     }
 }
 
 pub(crate) async fn script(world: Rc<World>) {
     let world = &world;
+    let scenario = Scenario::draw(world);
+    world.embedded.scenario.set(scenario);
     for machine in &world.machines {
         let upgrade_at = SECOND + machine.random() % (3 * SECOND);
-        machine.outdated_until.set(if world.setup.turn % 5 < 3 { upgrade_at } else { 0 });
+        machine.outdated_until.set(match scenario.upgrade {
+            Some(_) => Micros::MAX,
+            None if world.setup.turn % 5 < 3 => upgrade_at,
+            None => 0,
+        });
     }
     sleep(SECOND / 2).await;
     world.spawn(crate::nemesis::run(Rc::clone(world)));
@@ -174,8 +256,10 @@ pub(crate) async fn script(world: Rc<World>) {
         client(100, 15 * MILLISECOND, [Method::Read, Method::Backup]),
         client(101, 40 * MILLISECOND, [Method::Fenced, Method::Stop]),
         client(102, 500 * MILLISECOND, [Method::Join, Method::Replace]),
+        faults::inject(world),
         sleep(world.setup.duration - world.now()),
     );
+    world.embedded.faults.lift();
     on_each(world, &[Method::Status, Method::Once, Method::Read]).await;
     for mut result in results.take() {
         until(world, "a call of the workload", async || {
@@ -183,7 +267,13 @@ pub(crate) async fn script(world: Rc<World>) {
         })
         .await;
     }
-    if world.history().steps.iter().any(|it| it.context.version() == 1) {
+    if let Some(drill) = scenario.upgrade {
+        upgrade::run(world, drill).await;
+    }
+    if let Some(drill) = scenario.steady {
+        steady::run(world, drill).await;
+    }
+    if world.history().steps.iter().any(|it| it.context.version() == OLD) {
         world.mark("embedded-upgraded");
     }
     if has_store(world) {
@@ -239,14 +329,8 @@ async fn disasters(world: &World) {
     let (shared, mut members) = (&world.embedded, enabled(world));
     members.sort_by_cached_key(|it| it.random());
     let survivor = members[0];
-    if world.history().members.voters.len() >= 3 && !is_plain(world) {
-        shared.diverges.set(Some(members[1].number));
-        until(world, "the comparison of the states", async || {
-            send(world, survivor, Slot::plain(world, Method::Once.name())).await??;
-            if members[1].is_enabled.get() { Err("a diverged member runs".into()) } else { Ok(()) }
-        })
-        .await;
-        world.mark("embedded-diverged");
+    if voters(world).len() >= MAJORITY_WITHOUT_ONE && !is_plain(world) {
+        divergence::run(world, shared.scenario.get().damage, &members).await;
     }
     // A recovery keeps only what the survivor has received and synced.
     sleep(SECOND).await;
@@ -256,7 +340,7 @@ async fn disasters(world: &World) {
             machine.is_enabled.set(false);
             world.cut_power(machine);
         }
-        shared.diverges.take();
+        shared.divergence.end();
         world.history().entries.clear();
         world.history().index = index;
         for machine in machines {

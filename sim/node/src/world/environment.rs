@@ -102,8 +102,14 @@ impl Simulation for Environment {
 
     fn latency(&self, job: &'static str) -> (Duration, Duration) {
         nemesis::on_job(&world(), job);
+        crate::embedded::on_job(&world(), job);
         let (before, after) = on_machine(|machine, now| machine.latency(job, now));
+        let before = before + crate::embedded::delay_of_job(&world(), job);
         (Duration::from_micros(before), Duration::from_micros(after))
+    }
+
+    fn take_cost(&self) -> Option<Pin<Box<dyn Future<Output = ()>>>> {
+        crate::embedded::take_cost(&world())
     }
 
     fn delay(&self, wait: Wait) -> Option<Pending<()>> {

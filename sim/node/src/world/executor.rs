@@ -199,7 +199,7 @@ impl Executor {
         self.enter(process, || drop(doomed));
     }
 
-    pub(super) fn enter<T>(&self, process: ProcessId, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn enter<T>(&self, process: ProcessId, work: impl FnOnce() -> T) -> T {
         let outer = self.current.replace(process);
         let result = work();
         self.current.set(outer);

@@ -50,6 +50,18 @@ fn embedded_hosts_survive_an_upgrade_a_divergence_and_a_restore() {
 }
 
 #[test]
+fn one_faulty_embedded_member_stops_no_other() {
+    for (scenario, mark) in [
+        ("upgrade=mixed-builds", "embedded-faulty-minority"),
+        ("upgrade=failing-commit", "embedded-upgrade-withheld"),
+        ("steady=stop-in-export", "embedded-slow-export"),
+        ("damage=at-rest", "embedded-diverged"),
+    ] {
+        reaches(&format!("setup: plan=embedded store\nact c100: {scenario}"), &[mark]);
+    }
+}
+
+#[test]
 fn a_lost_cluster_continues_from_an_export_or_a_disk() {
     for (remedy, marks) in [
         ("import", &["history-enabled", "exported", "imported"][..]),
