@@ -40,6 +40,21 @@ fn golden_entries_and_results() {
     assert_eq!([hex(&results[0]), hex(&results[1])], ["000101", "0000"]);
 }
 
+/// Release 0.1.5 reads both as comparisons, and finds no capture for the second.
+#[test]
+fn golden_verdicts() {
+    use crate::verdict::Verdict::{Agreed, Disputed};
+    let entry = |verdict| hex(&crate::entry::verdict(holdfast_consensus::Index(5), verdict));
+    assert_eq!(
+        entry(Agreed(7)),
+        concat!("0a00", "0500000000000000", "4846414752454544", "00010507")
+    );
+    assert_eq!(
+        entry(Disputed),
+        concat!("0a00", "0500000000000000", "4846444946464552", "00010000")
+    );
+}
+
 #[test]
 fn golden_checkpoint() {
     let expected = concat!(
