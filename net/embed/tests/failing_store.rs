@@ -10,8 +10,8 @@ use holdfast_consensus::{Body, Entries, Entry, Index, LogId};
 use holdfast_durable::internal::{
     Gate, Progress, StoreMachine, StoreSettings, encode_named, start,
 };
-use holdfast_log::MemDisk;
-use holdfast_log::mem_disk::{LoseAll, Op};
+use holdfast_sim::lab::MemDisk;
+use holdfast_sim::lab::mem_disk::{LoseAll, Op};
 use std::io;
 
 const EIO: i32 = 5;
@@ -22,7 +22,11 @@ fn open<const VERSION: u16>(disk: &MemDisk, hooks: &Hooks) -> StoreMachine<Hooke
 }
 
 fn apply_through(machine: &mut StoreMachine<Hooked>, last: u64) -> Result<(), StoreFault> {
-    let add = |amount| encode_named::<OnDisk<Hooked>>(&amount, None, 0).expect("a number");
+    // With the notes of its requests, a batch fills sectors that no later one touches.
+    let add = |amount: u64| {
+        encode_named::<OnDisk<Hooked>>(&amount, Some(u128::from(amount).into()), 0)
+            .expect("a number")
+    };
     machine.apply(&history(&add, last), &mut Vec::new()).map(drop)
 }
 

@@ -36,6 +36,25 @@ fn a_learner_is_promoted_only_once_it_has_its_data() {
 }
 
 #[test]
+fn a_lost_learner_is_replaced_although_it_has_no_data() {
+    Testbed::run(async {
+        let cluster = Cluster::new(1);
+        let hooks = Hooks::default();
+        let first: Member = hooks.start(&cluster, 1, |it| it).await;
+        let lost: Member = hooks.start(&cluster, 2, |it| it).await;
+        assert_eq!(first.execute(&7).await, Ok(7));
+        first.join_as_learner("n2").await.expect("it joins");
+        lost.stop().await.expect("a graceful stop");
+        disk::remove_dir_all(cluster.directory(2)).expect("it exists");
+        let second: Member = hooks.start(&cluster, 2, |it| it).await;
+        sleep(HASTY).await;
+        assert_eq!(first.replace("n2").await, Ok(()));
+        assert_eq!(sum(&second).await, Ok(7));
+        stop_all(&[first, second]).await;
+    });
+}
+
+#[test]
 fn a_migration_that_fails_at_its_commit_is_withheld_while_the_cluster_serves() {
     Testbed::run(async {
         let cluster = Cluster::new(2);

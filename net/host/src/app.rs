@@ -8,7 +8,7 @@ use crate::host_core::HostCore;
 use crate::membership::AppliedLearners;
 use crate::proposer::{Proposer, barrier, committed};
 use crate::question::{Answer, Question};
-use crate::registry::{Pending, Registry, Unfit};
+use crate::registry::{Pending, Registry};
 use crate::runner::RealLog;
 use bytes::Bytes;
 use holdfast_consensus::fault::Refusal;
@@ -206,18 +206,13 @@ impl<A: Replicated> Registry for AppRegistry<A> {
         Some(holdfast_durable::internal::mark_diverged(disk, evidence))
     }
 
-    fn unfit_to_vote(&self, learner: MemberId, name: &str) -> Option<Unfit> {
-        let host = self.host.upgrade()?;
-        let runs = host.member_builds().into_iter().find(|it| it.member == learner)?.runs;
-        let is_too_old_to_ask = runs.is_some_and(|runs| !can_be_asked(&runs));
+    fn lacks_data(&self, learner: MemberId) -> bool {
+        let Some(host) = self.host.upgrade() else { return true };
+        let build = host.member_builds().into_iter().find(|it| it.member == learner);
+        let is_too_old_to_ask =
+            build.and_then(|it| it.runs).is_some_and(|runs| !can_be_asked(&runs));
         let applied = self.view.summary().applied;
-        if is_too_old_to_ask || self.applied_learners.includes(host, learner, applied) {
-            return None;
-        }
-        let why = format!(
-            "{name} has not applied the cluster's data yet; if that lasts, its own status says why"
-        );
-        Some(Unfit::Unknown(why))
+        !is_too_old_to_ask && !self.applied_learners.includes(host, learner, applied)
     }
 
     fn finding(&self) -> Option<Finding> {

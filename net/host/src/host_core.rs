@@ -3,6 +3,7 @@
 use crate::clock;
 use crate::config::Timing;
 use crate::error::HostError;
+use crate::grace::UpgradeGrace;
 use crate::groups::Groups;
 use crate::handle::Handle;
 use crate::handle::inbox::Input;
@@ -11,9 +12,7 @@ use crate::peer::auth::Token;
 use crate::peer::{PeerAddress, Peers};
 use crate::question::Questions;
 use crate::registry::Registry;
-use crate::silence::Silence;
 use crate::tls::Security;
-use crate::upgrade::DueSince;
 use crate::wording::{Advice, FrontEnd};
 use holdfast_consensus::duty::membership::PendingRequests;
 use holdfast_consensus::fault::StopReason;
@@ -154,8 +153,7 @@ pub struct HostCore {
     /// Includes the builds that an earlier process stored.
     pub(crate) builds: Mutex<Builds>,
     pub(crate) questions: Questions,
-    pub(crate) silence: Silence,
-    pub(crate) upgrade_due: DueSince,
+    pub(crate) upgrade_grace: UpgradeGrace,
     /// The remedy of the error with which this host ends.
     remedy: OnceLock<Remedy>,
     /// Random for each start, so that request ids are unique across members and restarts.
@@ -181,8 +179,7 @@ impl HostCore {
             pending: Mutex::default(),
             builds: Mutex::new(builds),
             questions: Questions::default(),
-            silence: Silence::default(),
-            upgrade_due: DueSince::default(),
+            upgrade_grace: UpgradeGrace::default(),
             remedy: OnceLock::new(),
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),

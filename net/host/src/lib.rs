@@ -31,6 +31,7 @@ mod critical;
 mod error;
 pub mod exposition;
 mod gauges;
+mod grace;
 pub mod group;
 mod groups;
 mod handle;

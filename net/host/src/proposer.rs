@@ -131,7 +131,7 @@ impl<'a, A: Protocol> Proposer<'a, A> {
             build.iter().all(|it| it.member != member)
                 && !absent.contains(&member)
                 && host.can_ask(member)
-                && !host.silence.covers(member)
+                && !host.questions.is_silent(member)
         };
         let mut survey =
             Survey::new(host, asked.iter().map(|it| it.member), Question::Reads(entry.clone()));
@@ -139,7 +139,7 @@ impl<'a, A: Protocol> Proposer<'a, A> {
             if let Some((member, Answer::Reads(answer))) = survey.answers().first_key_value() {
                 return Ok((*member, Reading::Answered(answer.clone())));
             }
-            let is_silent = survey.awaited().all(|member| host.silence.covers(member));
+            let is_silent = survey.awaited().all(|member| host.questions.is_silent(member));
             if asked.is_empty() || is_silent && host.is_majority(can_stand_in) {
                 return Ok((build[0].member, Reading::Absent));
             }
@@ -172,7 +172,7 @@ impl<'a, A: Protocol> Proposer<'a, A> {
         let patience = self.remaining() / 2;
         while self.is_upgrade_due()
             && self.view.summary().withheld.is_none()
-            && self.host.upgrade_due.is_recent()
+            && !self.host.upgrade_grace.is_over()
             && self.remaining() > patience
         {
             env::sleep(HANDSHAKE_POLL).await;

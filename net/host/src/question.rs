@@ -4,9 +4,9 @@ use bytes::Bytes;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::internal::Trial;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 /// A question about an application, for a member that [can be asked](holdfast_durable::internal::can_be_asked).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,13 +39,29 @@ pub enum Answer {
 
 type Inboxes = BTreeMap<u64, mpsc::UnboundedSender<(MemberId, Answer)>>;
 
-/// The questions of this host that wait for answers, by their ids.
+/// The questions of this host that wait for answers, and the members that give none.
 #[derive(Default)]
-pub(crate) struct Questions(Mutex<Inboxes>);
+pub(crate) struct Questions {
+    /// By the id of the question.
+    inboxes: Mutex<Inboxes>,
+    silent: Mutex<BTreeSet<MemberId>>,
+    pub(crate) pings_wanted: Notify,
+}
 
 impl Questions {
     fn inboxes(&self) -> MutexGuard<'_, Inboxes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inboxes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The members that have missed their last ping.
+    pub(crate) fn silent(&self) -> MutexGuard<'_, BTreeSet<MemberId>> {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// It also asks for another round of pings.
+    pub(crate) fn is_silent(&self, member: MemberId) -> bool {
+        self.pings_wanted.notify_one();
+        self.silent().contains(&member)
     }
 
     pub(crate) fn register(&self, id: u64) -> mpsc::UnboundedReceiver<(MemberId, Answer)> {

@@ -12,7 +12,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Why a learner is not promoted, with the message for the operator.
 #[derive(Clone, Debug)]
 pub enum Unfit {
-    /// Its disk budget is not known yet, or it has not applied its data yet.
+    /// Its disk budget is not known yet.
     Unknown(String),
     /// Its disk budget cannot hold the data.
     TooSmall(String),
@@ -57,6 +57,11 @@ pub trait Registry: Send + Sync + 'static {
     /// Why this learner must not become a voter. This must not block.
     fn unfit_to_vote(&self, _learner: MemberId, _name: &str) -> Option<Unfit> {
         None
+    }
+
+    /// True until a learner is known to have applied the cluster's data. This must not block.
+    fn lacks_data(&self, _learner: MemberId) -> bool {
+        false
     }
 
     /// Marks a state that differs from the majority's, and returns the message for the operator.

@@ -17,16 +17,12 @@ use holdfast_durable::View;
 use holdfast_durable::internal::{Unsupported, can_be_asked, judge, reports_hashes};
 use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How often a member checks for work, until the cluster has moved to its build.
 const POLL: Duration = Duration::from_millis(50);
 /// The same afterwards.
 const IDLE_POLL: Duration = Duration::from_millis(500);
-/// How long calls wait for an upgrade that is due, all together. A call that follows a rolling upgrade then usually sees
-/// the new version, and a slow trial still blocks no writes.
-const GRACE: Duration = Duration::from_secs(1);
 /// The least pause after a failed trial. A command may have repaired the state since.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The pause is also at least this multiple of the trial's time, because a trial competes with the commands.
@@ -37,21 +33,6 @@ const BUSY_PAUSE: Duration = Duration::from_secs(1);
 const REPORT_ABSENCE_AFTER: Duration = Duration::from_secs(3);
 /// The same for a member whose trial still runs.
 const REPORT_TRIAL_AFTER: Duration = Duration::from_secs(60);
-
-/// The time since which the upgrade is due, and this member has caught up.
-#[derive(Default)]
-pub(crate) struct DueSince(Mutex<Option<Instant>>);
-
-impl DueSince {
-    fn get(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// False once calls no longer wait for the upgrade.
-    pub(crate) fn is_recent(&self) -> bool {
-        self.get().is_none_or(|since| clock::since(since) < GRACE)
-    }
-}
 
 struct Upgrader<'a, A> {
     host: &'a HostCore,
@@ -75,7 +56,7 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, is_compare
     loop {
         if view.summary().is_current() {
             // That changes only if the cluster records the types of another build with the same version.
-            *host.upgrade_due.get() = None;
+            host.upgrade_grace.reset();
             env::sleep(IDLE_POLL).await;
         } else if !upgrader.proposer().is_upgrade_due() {
             upgrader.wait_for_members();
@@ -99,7 +80,7 @@ impl<A: Protocol> Upgrader<'_, A> {
 
     /// Some member runs an earlier build. If all such members are down, the operator may have forgotten them.
     fn wait_for_members(&mut self) {
-        *self.host.upgrade_due.get() = None;
+        self.host.upgrade_grace.reset();
         self.retry_at = clock::instant();
         let builds = self.host.member_builds();
         let unready = self.proposer().gate_of(&builds).unready();
@@ -139,7 +120,7 @@ impl<A: Protocol> Upgrader<'_, A> {
     }
 
     async fn attempt(&mut self) -> Result<(), CallError> {
-        self.host.upgrade_due.get().get_or_insert_with(clock::instant);
+        self.host.upgrade_grace.start();
         if self.absent_since.take().is_some() {
             self.view.withhold_upgrade(None);
         }

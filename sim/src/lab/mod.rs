@@ -80,6 +80,8 @@ pub use failure::Failure;
 pub use harness::{Harness, Random, Workload};
 pub use holdfast_durable::App;
 pub use holdfast_log::MemDisk;
+#[doc(hidden)]
+pub use holdfast_log::mem_disk;
 #[cfg(unix)]
 #[doc(hidden)]
 pub use journaled::Journaled;

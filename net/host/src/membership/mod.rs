@@ -84,7 +84,7 @@ impl HostCore {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tries the next step. The error says which other group the request waits for.
+    /// Tries the next step. The error says which other group or which learner the request waits for.
     async fn advance(
         &self,
         request: &MembershipRequest,
@@ -106,6 +106,7 @@ impl HostCore {
         let mut approved = None;
         let mut stage = attempt(*progress, None, None).await;
         if let Some(Ok(Stage::Approve(configurations))) = stage {
+            self.require_data(&configurations)?;
             approved = Some(configurations[1].clone());
             if let Some(approve) = approval {
                 let verdict = env::timeout_at(until, approve(*configurations)).await;
@@ -151,6 +152,19 @@ impl HostCore {
                 None => MembershipOutcome::NotLeader(None),
             },
         })
+    }
+
+    /// Invariant: a learner becomes a voter only once it has applied its data.
+    fn require_data(&self, [current, goal]: &[Membership; 2]) -> Result<(), String> {
+        let Some(registry) = self.registry() else { return Ok(()) };
+        let mut promoted = current.learners.iter().filter(|learner| goal.is_voter(**learner));
+        match promoted.find(|learner| registry.lacks_data(**learner)) {
+            Some(learner) => Err(format!(
+                "{} is down, or has not applied the cluster's data yet; its own status says why",
+                current.name_of(*learner)
+            )),
+            None => Ok(()),
+        }
     }
 
     /// The node that the request adds, if its build cannot read the cluster's state. This is checked before each step.
