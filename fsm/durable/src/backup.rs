@@ -42,14 +42,16 @@ pub struct Backup {
 impl Backup {
     /// Verifies a backup. An error continues a sentence that starts with the name of the file.
     pub fn load<A: Replicated>(file: Box<dyn Input>) -> Result<Self, Advised<String>> {
-        let describe = |error: &LoadError| match error {
+        let describe = |error: &LoadError| {
+            match error {
             LoadError::Foreign => {
-                "is not a backup of an application; use a file that `Host::backup` wrote".to_owned()
+                "is not a backup of an application; use a file that `Host::backup` or `Builder::create_backup` wrote".to_owned()
             }
             LoadError::Corrupt(_) => {
                 format!("{error}; it may be incomplete, so copy it again or use another backup")
             }
             _ => error.to_string(),
+        }
         };
         let (mut state, content) = A::load_backup(file).map_err(|error| error.advised(describe))?;
         if !state.metadata.groups.is_empty() {

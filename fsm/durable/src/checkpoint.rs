@@ -31,7 +31,7 @@ pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
          every version applies old commands alike. Keep this directory, because the majority can be wrong, for \
          example after an upgrade. If the others have the right state, deploy the fix, start this member with another, \
          empty directory, and replace it. If only this member has it, stop all members, move {DIVERGED} away, and \
-         recover the cluster from this one"
+         recover the cluster from this one, which loses every command that was committed after it stopped"
     );
     let written = make_directory(disk)
         .and_then(|()| atomic_file::replace(disk, DIVERGED, message.as_bytes()));

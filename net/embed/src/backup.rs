@@ -39,7 +39,7 @@ impl fmt::Display for LogPosition {
 
 impl<A: Replicated> Host<A> {
     /// Writes the state to a file for [`Builder::restore_from`], and returns its last entry. It works on any member, and
-    /// includes every command that was committed before the call.
+    /// includes every command that was committed before the call. The timeout applies only until the writing starts.
     ///
     /// The file is checksummed, readable only by its owner, and replaced atomically. A crash can leave a `.tmp` file
     /// beside it. Without [`App::cheap_clone`](crate::App::cheap_clone), this member applies no commands while a state in memory is written.
@@ -76,23 +76,6 @@ impl Drop for AbandonOnDrop {
     }
 }
 
-/// Writes a backup of a database that is not replicated yet, so that a new cluster can start from it with
-/// [`Builder::restore_from`]. It calls [`Store::export`] with the reader, and blocks until the file is durable.
-///
-/// The data must have the layout of [`Store::VERSION`], because the cluster starts at that version and runs no migration.
-/// Every initial member needs a copy of the same file.
-///
-/// # Errors
-/// [`ErrorKind::Storage`] if the export fails, or the file cannot be written.
-pub fn create_backup<S: Store>(reader: S::Reader, path: impl AsRef<Path>) -> Result<(), Error> {
-    let written = write_to(path.as_ref(), |disk, name, nonce| {
-        restore::replace_with(disk, name, nonce, |file| {
-            write_first_backup::<S>(reader, file, nonce)
-        })
-    });
-    written.map(drop)
-}
-
 /// `write` gets the directory, the name of the file, and a random number.
 fn write_to(
     path: &Path,
@@ -113,7 +96,7 @@ fn write_to(
             io::ErrorKind::WouldBlock => failed(ErrorKind::Unavailable, error.to_string()),
             _ => failed(
                 ErrorKind::Storage,
-                format!("{error}; choose a file in a writable directory with free space"),
+                format!("{error}; if the disk is the cause, choose a file in a writable directory with free space"),
             )
             .caused_by(error),
         })
@@ -133,6 +116,30 @@ impl Builder {
     #[doc = example!("restore_from")]
     pub fn restore_from(self, path: impl Into<PathBuf>) -> Self {
         Self { inner: self.inner.restore_from(path.into()), ..self }
+    }
+
+    /// Writes a backup of a database that is not replicated yet, so that a new cluster can start from it with
+    /// [`Builder::restore_from`]. It calls [`Store::export`] with the reader, and does not use the data directory.
+    ///
+    /// The data must have the layout of [`Store::VERSION`], because the cluster starts at that version and runs no
+    /// migration. Every initial member needs a copy of the same file.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Storage`] if the export fails, or the file cannot be written. [`ErrorKind::Invalid`] if
+    /// [its import](Store::VERIFY_BACKUPS) fails, which is tried in a temporary folder beside the file.
+    pub async fn create_backup<S: Store>(
+        &self,
+        reader: S::Reader,
+        path: impl AsRef<Path>,
+    ) -> Result<(), Error> {
+        let path = path.as_ref().to_owned();
+        let settings = self.inner.given_store_settings().clone();
+        let write = move |disk: &RealDisk, name: &str, nonce| {
+            restore::replace_with(disk, name, nonce, |file| {
+                write_first_backup::<S>(reader, &settings, disk, file, nonce)
+            })
+        };
+        blocking(move || write_to(&path, write)).await.map(drop)
     }
 
     /// Returns the last entry of this stopped member, without changing its directory. Compare the survivors of a cluster

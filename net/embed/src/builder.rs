@@ -103,7 +103,7 @@ impl Builder {
 
     /// A value for [`Store::open`](crate::Store::open), which gets it from
     /// [`Directory::settings`](crate::store::Directory::settings). It is for this member's own settings, such as the size
-    /// of a cache, and must not change what a command does.
+    /// of a cache, and must not change what a command does. [`Builder::recover`] and the other offline calls pass it on too.
     pub fn store_settings(self, settings: impl Any + Send + Sync) -> Self {
         Self { inner: self.inner.store_settings(StoreSettings::new(settings)), ..self }
     }

@@ -189,9 +189,13 @@ impl<A: Replicated> Host<A> {
 
     /// Stops this member, and waits until its directory is released. A leader hands over first.
     ///
+    /// It cancels the exports of a [`Store`](crate::Store), and waits two seconds for them. One that does not write for
+    /// longer keeps its `Reader` until it does, which may keep the files locked.
+    ///
     /// # Errors
-    /// As [`Host::stopped`]. [`ErrorKind::Unknown`] if a command, a reader or a store still runs after the timeout, which is at least ten
-    /// seconds here. The member then takes no more part, and releases its directory when that code returns.
+    /// As [`Host::stopped`]. [`ErrorKind::Unknown`] if a command, a read or another method of a store still runs after
+    /// the timeout, which is at least ten seconds here. The member then takes no more part, and releases its directory
+    /// when that code returns.
     pub async fn stop(&self) -> Result<(), Error> {
         loop {
             if let Ok(stopped) = env::timeout(self.timeout.max(STOP_WAIT), self.inner.stop()).await

@@ -3,7 +3,6 @@
 //! Implement [`Store`](crate::Store), and start it as [`OnDisk`](crate::OnDisk). Every method of [`Host`](crate::Host)
 //! then works as it does for an [`App`](crate::App). The examples `accounts` and `sqlite` show complete stores.
 
-pub use crate::backup::create_backup;
 #[doc(inline)]
 pub use holdfast_durable::protocol::Protocol;
 #[doc(inline)]

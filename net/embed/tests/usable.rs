@@ -2,7 +2,6 @@
 
 use crate::cluster::{Cluster, Counter, eventually, soon, stop_all};
 use crate::hooked::{Hooked, Hooks, Member, sum};
-use holdfast::store::create_backup;
 use holdfast::{ErrorKind, Role, Status};
 use holdfast_env::{clock, sleep};
 use holdfast_sim_node::testbed::{Testbed, disk};
@@ -130,7 +129,14 @@ fn a_cluster_starts_from_an_existing_database() {
         let folder = cluster.root.path().join("backups");
         let path = folder.join("existing");
         disk::create_dir(&folder).expect("a simulated disk");
-        create_backup::<Hooked<2>>((Counter(41), hooks.clone()), &path).expect("it is exported");
+        let builder = cluster.builder(1).store_settings(hooks.clone());
+        let create =
+            async || builder.create_backup::<Hooked<2>>((Counter(41), hooks.clone()), &path).await;
+        hooks.fail("import");
+        assert_eq!(create().await.map_err(|error| error.kind()), Err(ErrorKind::Invalid));
+        hooks.clear();
+        assert_eq!(create().await, Ok(()));
+        assert_eq!(disk::list(&folder).expect("it exists"), std::slice::from_ref(&path));
         // The testbed reads a backup from the real disk.
         std::fs::create_dir(&folder).expect("a directory");
         std::fs::write(&path, disk::read(&path).expect("it exists")).expect("a file");

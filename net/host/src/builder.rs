@@ -102,6 +102,13 @@ impl Builder {
         Self { store_settings, ..self }
     }
 
+    /// What [`Builder::store_settings`] has set.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn given_store_settings(&self) -> &StoreSettings {
+        &self.store_settings
+    }
+
     /// The existing data directory, for offline work.
     #[doc(hidden)]
     pub fn directory(&self) -> Result<(RealDisk, OpenOptions), HostError> {

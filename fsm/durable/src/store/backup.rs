@@ -1,9 +1,10 @@
 //! Writes the backup of a database.
 
 use super::failure::io_error;
-use super::folders::Folders;
+use super::folders::{Folders, Temporary};
 use super::hash::Hashed;
 use super::scratch::Scratch;
+use super::settings::StoreSettings;
 use super::stream::{self, Check, Header};
 use super::{OnDisk, Store};
 use crate::backup::BackupCall;
@@ -14,7 +15,7 @@ use crate::state::{Metadata, Types};
 use crate::version::supported;
 use crate::view::View;
 use holdfast_consensus::LogId;
-use holdfast_disk::RealFile;
+use holdfast_disk::{RealDisk, RealFile};
 use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -50,6 +51,25 @@ fn try_import<S: Store>(
     }
 }
 
+/// See [`Store::VERIFY_BACKUPS`]. `InvalidData` means that the store is at fault.
+fn verify<S: Store>(
+    folders: &Folders,
+    name: &str,
+    export: (&RealFile, Range<u64>),
+    check: Check<'_>,
+) -> io::Result<()> {
+    try_import::<S>(folders, name, export, check).map_err(|error| match error.kind() {
+        io::ErrorKind::Other => {
+            let why = format!("it could not be restored: {error}; fix `export` or `import`");
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        }
+        kind => {
+            let place = folders.disk.root().display();
+            io::Error::new(kind, format!("it cannot be verified in {place}: {error}"))
+        }
+    })
+}
+
 /// See [`Replicated::write_backup`](crate::replicated::Replicated::write_backup).
 pub(super) fn write<S: Store>(
     view: &View<OnDisk<S>>,
@@ -69,31 +89,20 @@ pub(super) fn write<S: Store>(
     let export = write_file::<S>(&header, reader, file, check)?;
     lease.release();
     if S::VERIFY_BACKUPS {
-        let name = format!("{:016x}", call.nonce);
-        try_import::<S>(&folders, &name, (file, export), check).map_err(|error| {
-            match error.kind() {
-                io::ErrorKind::Other => {
-                    let why =
-                        format!("it could not be restored: {error}; fix `export` or `import`");
-                    io::Error::new(io::ErrorKind::InvalidData, why)
-                }
-                kind => io::Error::new(
-                    kind,
-                    format!("it cannot be verified in the data directory: {error}"),
-                ),
-            }
-        })?;
+        verify::<S>(&folders, &format!("{:016x}", call.nonce), (file, export), check)?;
     }
     Ok(header.metadata.applied)
 }
 
 /// Writes the backup of a database that no cluster has replicated, as if one had just created it at [`Store::VERSION`].
-/// The random `nonce` tells it from the backups of other databases.
+/// The random `nonce` tells it from the backups of other databases. Any temporary database is created on `disk`.
 ///
 /// # Errors
 /// The export fails, or the file cannot be written.
 pub fn write_first_backup<S: Store>(
     reader: S::Reader,
+    settings: &StoreSettings,
+    disk: &RealDisk,
     file: &RealFile,
     nonce: u64,
 ) -> io::Result<LogId> {
@@ -105,5 +114,11 @@ pub fn write_first_backup<S: Store>(
     };
     let types = Types { recorded: Some(Schema::of::<OnDisk<S>>()), ..Types::default() };
     let header = Header { metadata, types, ..Header::default() };
-    write_file::<S>(&header, reader, file, &|| Ok(())).map(|_| header.metadata.applied)
+    let export = write_file::<S>(&header, reader, file, &|| Ok(()))?;
+    if S::VERIFY_BACKUPS {
+        let folder = Temporary::create(disk, format!("holdfast.{nonce:016x}.tmp"))?;
+        let folders = Folders::open(&disk.subdirectory(&folder.path)?, settings)?;
+        verify::<S>(&folders, "backup", (file, export), &|| Ok(()))?;
+    }
+    Ok(header.metadata.applied)
 }

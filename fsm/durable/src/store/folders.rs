@@ -32,7 +32,7 @@ pub(super) struct Temporary {
 }
 
 impl Temporary {
-    fn create(disk: &RealDisk, path: String) -> io::Result<Self> {
+    pub(super) fn create(disk: &RealDisk, path: String) -> io::Result<Self> {
         remove_tree(disk, &path)?;
         disk.make_private_dir(&path)?;
         Ok(Self { disk: disk.clone(), path })

@@ -35,6 +35,8 @@ use std::time::Duration;
 const RESTORE_SPOOL: &str = "store/restore.tmp";
 const REBUILD: &str = "If it is corrupt, move that folder out of the data directory and restart, and the member \
     rebuilds it from the snapshot and the log";
+const IN_USE: &str =
+    "If it is in use, wait until this process has dropped every `Reader`, as when an export ends";
 /// How long a machine that ends waits for cancelled exports. Their readers could keep the files locked at the next start.
 const READERS_WITHIN: Duration = Duration::from_secs(2);
 
@@ -205,7 +207,7 @@ impl<S: Store> StoreMachine<S> {
         let (directory, name) = live.ok_or_else(|| folder_fault(io::ErrorKind::NotFound.into()))?;
         let unopened = |fault| match fault {
             StoreFault::Poisoned { detail } => {
-                StoreFault::Poisoned { detail: format!("in {name}, {detail}. {REBUILD}") }
+                StoreFault::Poisoned { detail: format!("in {name}, {detail}. {IN_USE}. {REBUILD}") }
             }
             fault => fault,
         };

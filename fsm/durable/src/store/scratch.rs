@@ -125,7 +125,7 @@ impl<'a> Scratch<'a> {
 fn uncopied(error: io::Error) -> TrialError {
     TrialError::Unavailable(match is_full(&error) {
         true => format!(
-            "its disk has no room to try the migration on a copy ({error}); free some space"
+            "its disk has no room to try the migration on a copy ({error}); free some space for the next trial"
         ),
         false => format!("its database cannot be copied to try the migration: {error}"),
     })

@@ -1,7 +1,7 @@
 //! The book's example of two clusters in one process, one of which starts from an existing database.
 
 use crate::accounts::example::{Accounts, CacheBytes, Command};
-use holdfast::store::{Result, create_backup};
+use holdfast::store::Result;
 use holdfast::{Builder, Host, OnDisk, Status, Store};
 use std::path::Path;
 use tokio::net::TcpListener;
@@ -18,8 +18,8 @@ async fn start(builder: Builder, cache_bytes: usize) -> Result<Host<OnDisk<Accou
 
 async fn two_clusters(root: &Path, existing: &Accounts) -> Result<[Host<OnDisk<Accounts>>; 2]> {
     let backup = root.join("existing.backup");
-    create_backup::<Accounts>(existing.reader()?, &backup)?;
-    let savings = Builder::new("n1", root.join("savings")).restore_from(backup);
+    let savings = Builder::new("n1", root.join("savings")).restore_from(&backup);
+    savings.create_backup::<Accounts>(existing.reader()?, &backup).await?;
     let loans = Builder::new("n1", root.join("loans"));
     Ok([start(savings, 64 << 20).await?, start(loans, 1 << 20).await?])
 }
