@@ -5,7 +5,7 @@
 //! effect, so such a job starts late instead.
 
 use super::lasting::beyond_bound;
-use super::{POLL, enabled, has_started, has_store, is_plain};
+use super::{POLL, enabled, has_started, has_store, is_plain, is_stopping};
 use crate::slots::{Slot, Slots, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, ProcessId, SECOND, World, sleep, world};
@@ -121,6 +121,8 @@ struct Cost {
     delay: Micros,
     /// The end of the faults that have caused it.
     until: Micros,
+    /// True if only an export has caused it.
+    is_export: bool,
 }
 
 #[derive(Default)]
@@ -177,9 +179,12 @@ impl Faults {
     }
 
     fn charge(&self, fault: &Fault) {
-        let Cost { delay, until } = self.cost.get().unwrap_or(Cost { delay: 0, until: 0 });
-        let delay = delay.saturating_add(fault.delay);
-        self.cost.set(Some(Cost { delay, until: until.max(fault.until) }));
+        let earlier = self.cost.get().unwrap_or(Cost { delay: 0, until: 0, is_export: true });
+        self.cost.set(Some(Cost {
+            delay: earlier.delay.saturating_add(fault.delay),
+            until: earlier.until.max(fault.until),
+            is_export: earlier.is_export && fault.site == Site::Export,
+        }));
     }
 }
 
@@ -221,13 +226,18 @@ pub(crate) fn delay_of_job(world: &World, job: &str) -> Micros {
 }
 
 /// Waits for the time that the user's code has used since the last call.
+///
+/// A real member exports a snapshot on another thread, and its job stops waiting for that when the member stops. The
+/// simulator has no such thread, so it imitates this. Only a test with real threads checks it.
 pub(crate) fn take_cost(world: &World) -> Option<Pin<Box<dyn Future<Output = ()>>>> {
-    let Cost { delay, until } = world.embedded.faults.cost.take()?;
+    let Cost { delay, until, is_export } = world.embedded.faults.cost.take()?;
     let end = world.now().saturating_add(delay).min(until);
     let lifts = world.embedded.faults.lifts.get();
     Some(Box::pin(async move {
         let world = crate::world::world();
-        while world.now() < end && world.embedded.faults.lifts.get() == lifts {
+        let is_cancelled =
+            || is_export && world.current_machine().is_some_and(|it| is_stopping(&world, it));
+        while world.now() < end && world.embedded.faults.lifts.get() == lifts && !is_cancelled() {
             sleep(POLL.min(end - world.now())).await;
         }
     }))

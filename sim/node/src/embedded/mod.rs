@@ -158,6 +158,13 @@ fn status(world: &World, machine: &Machine) -> Option<Status> {
     Some(world.executor.enter(machine.process()?, &*read))
 }
 
+/// True if the machine's host is stopping gracefully.
+fn is_stopping(world: &World, machine: &Machine) -> bool {
+    status(world, machine)
+        .and_then(|it| it.not_ready)
+        .is_some_and(|why| why.contains("is stopping"))
+}
+
 /// The result is lost if the machine has no process, or if that ends.
 fn send(world: &World, machine: &Machine, call: Slot) -> oneshot::Receiver<Outcome> {
     let (reply, result) = oneshot::channel();
