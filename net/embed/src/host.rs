@@ -4,6 +4,7 @@ use crate::RequestId;
 use crate::error::{Error, ErrorKind};
 use holdfast_consensus::Term;
 use holdfast_consensus::fault::{Refusal, StopReason};
+use holdfast_durable::internal::Finding;
 use holdfast_durable::replicated::Replicated;
 use holdfast_env::{self as env, Interrupted};
 use holdfast_host::internal::{HostCore, Proposer};
@@ -16,6 +17,8 @@ use tokio::sync::oneshot;
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long a thread of the blocking pool waits for the state, before it is released and the read is tried again.
 const LOCK_WAIT: Duration = Duration::from_millis(50);
+/// How long `ready` waits for the comparison that follows a restart. That of a large state takes longer.
+const CHECK_WAIT: Duration = Duration::from_secs(1);
 /// A stop waits at least this long for the user's code, whatever the timeout of the calls.
 const STOP_WAIT: Duration = Duration::from_secs(10);
 
@@ -57,12 +60,22 @@ impl<A: Replicated> Host<A> {
         Self { inner: self.inner.clone(), timeout }
     }
 
-    /// Waits, without a timeout, until this member belongs to a cluster and has caught up with its leader.
+    /// Waits, without a timeout, until this member belongs to a cluster and has caught up with its leader. After a
+    /// restart, it also waits up to a second for the comparison of its state.
     ///
     /// # Errors
     /// The member has stopped or is fenced, or the members have [diverged](ErrorKind::Diverged).
     pub async fn ready(&self) -> Result<(), Error> {
         self.inner.ready().await.map_err(|error| self.stop_error(&error))?;
+        let is_running = || !self.inner.status().is_ending();
+        let check = Proposer::new(self.inner.core(), self.inner.view(), None, CHECK_WAIT);
+        while self.inner.core().is_checking_state() && is_running() && !check.remaining().is_zero()
+        {
+            env::sleep(RETRY_DELAY).await;
+        }
+        if let Some(Finding::Diverged(_)) = self.inner.view().examiner().finding() {
+            return Err(self.ended().await);
+        }
         self.await_agreement(&self.proposer(None)).await
     }
 

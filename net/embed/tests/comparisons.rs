@@ -43,7 +43,7 @@ fn a_database_that_changes_while_its_member_is_down_is_found_without_a_write() {
         hosts[2].stop().await.expect("a graceful stop");
         hooks.damage(1);
         let damaged: Member = hooks.start(&cluster, 3, rarely).await;
-        let error = soon(damaged.stopped()).await.expect_err("it has diverged");
+        let error = soon(damaged.ready()).await.expect_err("it has diverged");
         assert_eq!(error.remedy(), Some(Remedy::Replace), "{error}");
         assert_eq!(eventually(async || hosts[0].execute_once("next", &1).await).await, 8);
         stop_all(&hosts[..2]).await;

@@ -204,11 +204,7 @@ impl Builder {
         // A database fails in its own ways, so no error is known to be permanent.
         let options = plain::Options { backup, outlasts_faults: A::IS_DATABASE };
         let host = plain::start(settings, options, listener, open, AppRegistry::install).await?;
-        holdfast_env::spawn(maintain::<A>(
-            Arc::clone(&host.core),
-            host.view().clone(),
-            compare_interval,
-        ));
+        maintain::<A>(Arc::clone(&host.core), host.view().clone(), compare_interval);
         Ok(host)
     }
 

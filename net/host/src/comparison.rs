@@ -16,6 +16,7 @@ use holdfast_durable::internal::{Progress, Report, Verdict, decide, verdict};
 use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How often a member checks whether its state is in doubt, and the first pause before it repeats a comparison.
@@ -65,6 +66,7 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, interval: 
     host.primary.state.wait_for(|it| it.caught_up).await;
     loop {
         comparer.resolve_doubt().await;
+        host.is_checking_state.store(false, Ordering::Relaxed);
         if clock::since(last_turn) >= comparer.interval() {
             comparer.compare_as_leader().await;
             last_turn = clock::instant();

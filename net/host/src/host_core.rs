@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -154,6 +154,8 @@ pub struct HostCore {
     pub(crate) builds: Mutex<Builds>,
     pub(crate) questions: Questions,
     pub(crate) upgrade_grace: UpgradeGrace,
+    /// True until the comparison that follows a start has ended, or has turned out to be needless.
+    pub(crate) is_checking_state: AtomicBool,
     /// The remedy of the error with which this host ends.
     remedy: OnceLock<Remedy>,
     /// Random for each start, so that request ids are unique across members and restarts.
@@ -180,6 +182,7 @@ impl HostCore {
             builds: Mutex::new(builds),
             questions: Questions::default(),
             upgrade_grace: UpgradeGrace::default(),
+            is_checking_state: AtomicBool::new(false),
             remedy: OnceLock::new(),
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),
@@ -209,6 +212,12 @@ impl HostCore {
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
         self.displacement().or_else(|| self.primary.state.dispute())
+    }
+
+    /// True while an application's state awaits the comparison that follows a start.
+    #[must_use]
+    pub fn is_checking_state(&self) -> bool {
+        self.is_checking_state.load(Ordering::Relaxed)
     }
 
     /// The id of this member, once its replica runs.

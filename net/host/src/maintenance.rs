@@ -6,23 +6,27 @@ use crate::{comparison, silence, upgrade};
 use holdfast_durable::View;
 use holdfast_durable::protocol::Protocol;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Completes rolling upgrades, and compares the members' states at this interval, until the host stops.
-pub(crate) async fn maintain<A: Protocol>(
+pub(crate) fn maintain<A: Protocol>(
     host: Arc<HostCore>,
     view: View<A>,
     interval: Option<Duration>,
 ) {
     let interval = interval.filter(|interval| *interval != Duration::MAX);
+    host.is_checking_state.store(interval.is_some(), Ordering::Relaxed);
     if interval.is_none() {
         view.examiner().forget_dispute();
     }
-    tokio::select! {
-        biased;
-        _ = host.primary.state.wait_for(Published::is_ending) => {}
-        () = silence::watch(&host) => {}
-        () = upgrade::run(&host, &view, interval.is_some()) => {}
-        () = comparison::run(&host, &view, interval.unwrap_or_default()), if interval.is_some() => {}
-    }
+    holdfast_env::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = host.primary.state.wait_for(Published::is_ending) => {}
+            () = silence::watch(&host) => {}
+            () = upgrade::run(&host, &view, interval.is_some()) => {}
+            () = comparison::run(&host, &view, interval.unwrap_or_default()), if interval.is_some() => {}
+        }
+    });
 }
