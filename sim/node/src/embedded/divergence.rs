@@ -170,7 +170,7 @@ pub(super) async fn run(world: &World, damage: Damage, members: &[&Machine]) {
         Damage::AtRest => return,
         Damage::InSnapshot => return in_snapshot(world, others[0], others[1]).await,
     }
-    // A copy is no witness, so the others may lack a majority for good.
+    // A copy is no witness, so the others may never have a majority.
     until(world, "the comparison of the states", async || {
         let is_over = !victim.is_enabled.get() || truth.has_copy.get();
         Ok(is_over.then_some(()).ok_or(format!("the damaged {} runs", victim.name))?)

@@ -98,7 +98,7 @@ impl Fault {
         world.now() < self.until && (!self.spares_start || has_started(world, machine))
     }
 
-    /// A fault of one of the [`KINDS`]. An application in memory does not fail, because a panic would stop it for good.
+    /// A fault of one of the [`KINDS`]. An application in memory does not fail, because a panic would stop it permanently.
     fn of(world: &World, slot: &Slot, kind: &str) -> Self {
         let site =
             slot.pick("site", if has_store(world) { Site::OF_STORE } else { Site::IN_MEMORY });
