@@ -15,6 +15,7 @@ mod full;
 mod golden;
 mod guard;
 mod idle;
+mod last_state;
 mod mvcc;
 mod once;
 mod overlay;

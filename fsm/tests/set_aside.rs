@@ -9,7 +9,7 @@ use holdfast_fsm::backup::{Footprint, RedundantFiles};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::Op;
-use holdfast_log::restore::{install_snapshot, replay};
+use holdfast_log::restore::catch_up;
 use holdfast_log::{MemDisk, Overlay};
 use std::error::Error;
 
@@ -68,9 +68,7 @@ fn one_snapshot_and_the_log_are_kept_and_have_the_whole_state() {
     let count = |prefix| disk.files().keys().filter(|path| path.starts_with(prefix)).count();
     assert_eq!(["store/", "snap/", "log/spare"].map(count), [0, 1, 0]);
     let mut started = try_start(&disk).unwrap();
-    let meta = started.log.snapshots().newest().unwrap();
-    install_snapshot(&started.log, &meta, &mut started.store).unwrap();
-    replay::<Box<dyn Error>>(&started.log, &mut started.store, Index(LAST)).unwrap();
+    catch_up::<Box<dyn Error>>(&started.log, &mut started.store).unwrap();
     assert_eq!(started.store.applied().digest, expected);
 }
 

@@ -49,25 +49,38 @@ pub fn install_snapshot(
     Ok(())
 }
 
-/// Applies the rest of the log up to the first corrupt entry. Returns the range of entries that
-/// could not be applied.
-pub fn replay<E: From<StoreFault> + From<LogFault>>(
+/// Brings the state of a stopped member up to date, with every entry that a start would keep, committed or not. It
+/// stops at the first corrupt entry, and returns the range of entries that could not be applied.
+///
+/// Invariant: an entry is applied only if the log has the state's last entry (log matching, Raft 5.3). A crash during
+/// the installation of a snapshot can leave the entries of a deposed leader after that snapshot.
+pub fn catch_up<E: From<StoreFault> + From<LogFault>>(
     log: &impl LogStore,
     store: &mut impl StateMachine,
-    last: Index,
 ) -> Result<Option<(Index, Index)>, E> {
-    let (reader, mut replies) = (log.reader(), Vec::new());
+    let recovered = log.recovered();
+    // The snapshot is preferred even if the log still has its entries, which may be in an older encoding.
+    if let Some(snapshot) = &recovered.snapshot
+        && snapshot.last.index > store.applied().last.index
+    {
+        install_snapshot(log, snapshot, store)?;
+    }
+    let applied = store.applied().last;
+    if applied.index >= recovered.base.index.max(Index(1)) && !recovered.may_hold(applied) {
+        return Ok(None);
+    }
+    let last = recovered.last.index;
+    let reader = log.reader();
     loop {
         let next = store.applied().last.index.next();
         if next > last {
             return Ok(None);
         }
         match reader.read(next, last, STEP_BYTES) {
-            Ok(entries) => store.apply(&entries, &mut replies)?,
+            Ok(entries) => store.apply(&entries, &mut Vec::new())?,
             Err(LogFault::Damaged { .. }) => return Ok(Some((next, last))),
             Err(fault) => return Err(fault.into()),
         };
-        replies.clear();
     }
 }
 

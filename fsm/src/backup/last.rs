@@ -4,16 +4,17 @@ use super::BackupError;
 use crate::image::Image;
 use crate::metastore::Metastore;
 use crate::startup::decision::{Plan, decide};
-use crate::startup::open::{StartError, Started, start_with};
+use crate::startup::explain::Stage;
+use crate::startup::open::{StartError, Started};
+use crate::startup::preflight::Preflight;
 use crate::startup::{Directory, Partitions, StoreSettings};
 use crate::storage::summary::SUMMARY_FILE;
-use crate::store::{OpenError, StoreOptions, disk_fault};
-use holdfast_consensus::reconcile::Next;
-use holdfast_consensus::traits::{LogStore, SnapshotStore, StateMachine};
+use crate::store::{OpenError, disk_fault};
+use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Membership};
 use holdfast_log::disk::Disk;
-use holdfast_log::restore::{install_snapshot, replay};
-use holdfast_log::{DataDir, HomeOptions, Identity};
+use holdfast_log::restore::catch_up;
+use holdfast_log::{HomeError, HomeOptions, Identity};
 use std::io;
 
 /// The last state of a stopped member, and how it was derived.
@@ -43,7 +44,7 @@ pub struct LastState<D: Disk> {
 /// has corrupt entries that no peer can repair.
 ///
 /// # Errors
-/// [`BackupError`]. The directory changes only as it would at a normal start. An
+/// [`BackupError`]. The directory changes as it would at the start of a member that is not fenced. An
 /// [`Overlay`](holdfast_log::Overlay) prevents that.
 pub fn last_state<D: Disk>(
     disk: D,
@@ -65,43 +66,28 @@ pub fn last_state_of<D: Disk>(
     settings: StoreSettings,
     force: bool,
 ) -> Result<LastState<D>, BackupError> {
-    let rejected = |why: String| BackupError::Refused(why);
-    let started = if force {
-        let home = DataDir::open_group(disk.clone(), group, options)?;
-        let Identity { cluster, epoch, .. } = *home.identity();
-        let settings = StoreOptions { group, ..settings(cluster, epoch) };
-        require_scan(&disk)?;
-        start_with(home, disk, settings, decide).map_err(start_error)?
-    } else {
-        // The state does not depend on the partition records.
-        let directory =
-            Directory::open_group(disk.clone(), group, options, settings, Partitions::Elsewhere);
-        let directory = directory.map_err(|why| rejected(why.to_string()))?;
-        require_scan(&disk)?;
-        directory.open_store(decide).map_err(|why| rejected(why.to_string()))?
-    };
-    let Started { lock, identity, log, mut store, plan } = started;
+    // The state does not depend on the partition records.
+    let mut checks = Preflight::new(group, settings, Partitions::Elsewhere);
+    checks.accepts_unrepairable_log = force;
+    let directory = Directory::open_after(&mut checks, disk.clone(), options);
+    let directory = directory.map_err(|why| open_error(&checks, why))?;
+    require_scan(&disk)?;
+    let Started { lock, identity, log, mut store, plan } =
+        directory.open_store(decide).map_err(start_error)?;
     let held = match plan {
         Plan::Look { held } if !force => {
-            return Err(rejected(format!(
+            return Err(BackupError::Refused(format!(
                 "this member is fenced: {held}; another member may have newer data"
             )));
         }
         Plan::Look { held } => Some(held),
         _ => None,
     };
-    let recovered = log.recovered();
-    if held.is_none()
-        && let Ok(Next::Restore { .. }) = recovered.reconcile(store.applied().last)
-    {
-        let missing = || rejected("the snapshot at the start of the log is missing".to_owned());
-        install_snapshot(&log, &log.snapshots().newest().ok_or_else(missing)?, &mut store)?;
-    }
-    let lost = replay::<BackupError>(&log, &mut store, recovered.last.index)?;
+    let lost = catch_up::<BackupError>(&log, &mut store)?;
     let (label, image) = store.pin()?;
     let (last, membership) = (label.last, label.membership);
     // Everything in a snapshot or the store is committed, even if the log's commit index is lower.
-    let committed = recovered.commit.max(store.applied().durable.index);
+    let committed = log.recovered().commit.max(store.applied().durable.index);
     Ok(LastState { identity, image, last, committed, lost, membership, held, lock, _store: store })
 }
 
@@ -117,6 +103,17 @@ fn require_scan(disk: &impl Disk) -> Result<(), BackupError> {
 }
 
 /// A disk error keeps its type: unlike a rejected directory, it may be gone at the next attempt.
+fn open_error(checks: &Preflight, error: HomeError) -> BackupError {
+    match (checks.has_disk_failed, checks.rejected_by, &error) {
+        (true, ..) => HomeError::Disk(error.to_string()).into(),
+        (false, Stage::Home, HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. }) => {
+            error.into()
+        }
+        _ => BackupError::Refused(error.to_string()),
+    }
+}
+
+/// As [`open_error`], for the store.
 fn start_error(error: StartError) -> BackupError {
     match error {
         StartError::Open(OpenError::Disk(fault)) => BackupError::Store(fault),

@@ -34,6 +34,7 @@ use holdfast_log::disk::Disk;
 use holdfast_log::startup::{self, open_replica};
 use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, Log};
 use open::{StartError, Started};
+use preflight::Preflight;
 use thiserror::Error;
 
 /// The settings of the store, for the cluster and recovery epoch that the directory belongs to.
@@ -120,8 +121,20 @@ impl<D: Disk> Directory<D> {
         settings: StoreSettings,
         partitions: Partitions,
     ) -> Result<Self, Refusal> {
-        let opened = preflight::open_checked(disk.clone(), group, options, settings, partitions);
-        let (home, store) = opened.map_err(|(by, why)| Refusal::Directory { by, why })?;
+        let mut checks = Preflight::new(group, settings, partitions);
+        let opened = Self::open_after(&mut checks, disk, options);
+        opened.map_err(|why| Refusal::Directory { by: checks.rejected_by, why })
+    }
+
+    /// Opens the directory if it passes the checks, which then describe a rejection.
+    pub(crate) fn open_after(
+        checks: &mut Preflight,
+        disk: D,
+        options: &HomeOptions,
+    ) -> Result<Self, HomeError> {
+        let home = checks.open(disk.clone(), options)?;
+        let Preflight { group, store: settings, partitions, .. } = *checks;
+        let store = checks.facts.clone();
         Ok(Self { disk, group, home, settings, partitions, store, memory: None })
     }
 

@@ -48,20 +48,8 @@ pub fn start<D: Disk>(
     disk: D,
     options: StoreOptions,
 ) -> Result<Started<D>, StartError> {
-    start_with(home, disk, options, decide_online)
-}
-
-pub(crate) fn start_with<D: Disk>(
-    home: DataDir<D>,
-    disk: D,
-    options: StoreOptions,
-    decide: Decide,
-) -> Result<Started<D>, StartError> {
-    if !home.is_formed() {
-        return Err(StartError::NotFormed);
-    }
     let facts = facts(&disk, &options)?;
-    open_store(home, disk, options, &facts, decide)
+    open_store(home, disk, options, &facts, decide_online)
 }
 
 /// Like [`start`], for a store that was already inspected. The directory has been locked since
@@ -73,6 +61,9 @@ pub(super) fn open_store<D: Disk>(
     facts: &StoreFacts,
     decide: Decide,
 ) -> Result<Started<D>, StartError> {
+    if !home.is_formed() {
+        return Err(StartError::NotFormed);
+    }
     let plan = decide(&home.log().recovered(), facts);
     match &plan {
         Plan::Refuse(why) => return Err(why.clone().into()),

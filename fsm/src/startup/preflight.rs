@@ -42,35 +42,46 @@ pub fn open<D: Disk>(
     options: &HomeOptions,
     store: fn(ClusterId, u64) -> StoreOptions,
 ) -> Result<DataDir<D>, (Stage, HomeError)> {
-    open_checked(disk, 0, options, store, Partitions::Here).map(|(home, _)| home)
+    let mut checks = Preflight::new(0, store, Partitions::Here);
+    checks.open(disk, options).map_err(|why| (checks.rejected_by, why))
 }
 
-/// As [`open`], and also returns the result of checking the store.
-pub(super) fn open_checked<D: Disk>(
-    disk: D,
-    group: u64,
-    options: &HomeOptions,
-    store: StoreSettings,
-    partitions: Partitions,
-) -> Result<(DataDir<D>, StoreFacts), (Stage, HomeError)> {
-    let (facts, rejected_by) = (StoreFacts::Empty, Stage::Home);
-    let mut preflight = Preflight { group, store, partitions, facts, rejected_by };
-    match DataDir::open_group_if(disk, group, options, Some(&mut preflight)) {
-        Ok(home) => Ok((home, preflight.facts)),
-        Err(error) => Err((preflight.rejected_by, error)),
-    }
-}
-
-struct Preflight {
-    group: u64,
-    store: StoreSettings,
-    partitions: Partitions,
+/// The checks of one group's directory, and what they have found.
+pub(crate) struct Preflight {
+    pub(super) group: u64,
+    pub(super) store: StoreSettings,
+    pub(super) partitions: Partitions,
+    /// Overrides the last verdict, [`refuse_alone`], for a member that is only read.
+    pub(crate) accepts_unrepairable_log: bool,
     /// The store as it was found.
-    facts: StoreFacts,
-    rejected_by: Stage,
+    pub(super) facts: StoreFacts,
+    pub(crate) rejected_by: Stage,
+    /// A file could not be used, so the rejection says nothing about its content.
+    pub(crate) has_disk_failed: bool,
 }
 
 impl Preflight {
+    pub(crate) const fn new(group: u64, store: StoreSettings, partitions: Partitions) -> Self {
+        Self {
+            group,
+            store,
+            partitions,
+            accepts_unrepairable_log: false,
+            facts: StoreFacts::Empty,
+            rejected_by: Stage::Home,
+            has_disk_failed: false,
+        }
+    }
+
+    /// Runs all checks, then opens the log.
+    pub(super) fn open<D: Disk>(
+        &mut self,
+        disk: D,
+        options: &HomeOptions,
+    ) -> Result<DataDir<D>, HomeError> {
+        DataDir::open_group_if(disk, self.group, options, Some(self))
+    }
+
     fn settings(&self, identity: &Identity) -> StoreOptions {
         let group = self.group;
         StoreOptions { group, ..(self.store)(identity.cluster, identity.epoch) }
@@ -126,23 +137,7 @@ impl<D: Disk> Admit<D> for Preflight {
                 "an import into this data directory has not finished (`{IMPORT}`): nothing was changed; run `holdfast import` again, or `holdfast restore` if that was interrupted"
             ));
         }
-        let ours = self.partitions == Partitions::Here;
-        for dir in DIRS.into_iter().chain(DATA_DIRS.into_iter().filter(|_| ours)) {
-            check_dir(disk, dir)?;
-        }
-        // A directory that cannot be listed was rejected above or does not exist. Opening the log
-        // reports any other error before it writes.
-        for name in disk.list("log").unwrap_or_default() {
-            // Ignore files that are not part of the log.
-            let ours = name.starts_with(|c: char| c.is_ascii_digit())
-                || name.starts_with("spare-")
-                || name == "newest";
-            if ours {
-                check_file(disk, &format!("log/{name}"))?;
-            }
-        }
-        check_file(disk, ballast::BALLAST_FILE)?;
-        check_file(disk, STORE_FILE)
+        check_files(disk, self.partitions).inspect_err(|_| self.has_disk_failed = true)
     }
 
     fn member(&mut self, disk: &D, identity: &Identity) -> Result<(), String> {
@@ -161,7 +156,9 @@ impl<D: Disk> Admit<D> for Preflight {
         {
             return self.reject(Stage::Plane, why.to_string());
         }
-        self.facts = match facts(disk, &self.settings(identity)) {
+        let found = facts(disk, &self.settings(identity));
+        self.has_disk_failed = found.is_err();
+        self.facts = match found {
             Ok(facts) => facts,
             Err(OpenError::Disk(StoreFault::Poisoned { detail })) => {
                 let why = format!(
@@ -189,6 +186,7 @@ impl<D: Disk> Admit<D> for Preflight {
             Plan::Refuse(why) => self.reject(Stage::Store, why.to_string()),
             // During bootstrap, the identity file has a copy of the log's only entry.
             _ if identity.state != IdentityState::Formed => Ok(()),
+            _ if self.accepts_unrepairable_log => Ok(()),
             _ => refuse_alone(&self.with_store_membership(disk, identity, log), identity.member)
                 .or_else(|why| self.reject(Stage::Replica, why.to_string())),
         }
@@ -204,6 +202,27 @@ fn lost_log_error(group: u64, what: &str) -> String {
          {}",
         replacement(group)
     )
+}
+
+/// Checks that this process can use every file.
+fn check_files<D: Disk>(disk: &D, partitions: Partitions) -> Result<(), String> {
+    let ours = partitions == Partitions::Here;
+    for dir in DIRS.into_iter().chain(DATA_DIRS.into_iter().filter(|_| ours)) {
+        check_dir(disk, dir)?;
+    }
+    // A directory that cannot be listed was rejected above or does not exist. Opening the log
+    // reports any other error before it writes.
+    for name in disk.list("log").unwrap_or_default() {
+        // Ignore files that are not part of the log.
+        let ours = name.starts_with(|c: char| c.is_ascii_digit())
+            || name.starts_with("spare-")
+            || name == "newest";
+        if ours {
+            check_file(disk, &format!("log/{name}"))?;
+        }
+    }
+    check_file(disk, ballast::BALLAST_FILE)?;
+    check_file(disk, STORE_FILE)
 }
 
 /// Checks that the path is a usable directory or does not exist.

@@ -12,7 +12,7 @@ use holdfast_durable::internal::{
     Advised, Backup, BackupCall, Cursor, HAS_GROUPS, StoreSettings, check_log,
 };
 use holdfast_durable::replicated::Replicated;
-use holdfast_log::restore::{install_snapshot, replay};
+use holdfast_log::restore::catch_up;
 use holdfast_log::{DataDir, Disk, HomeOptions, Mode, RealDisk, inspect, whole};
 use std::error::Error;
 use std::io;
@@ -53,19 +53,8 @@ fn last_state<A: Replicated>(
         let mut state = A::open_preview(disk, overlay, &options.store)
             .inspect_err(|error| advice = error.advice)?;
         recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
-        let mut last = recovered.last.index;
         check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
-        // The snapshot is preferred even if the log still has its entries, which may be in an older encoding.
-        if let Some(snapshot) =
-            recovered.snapshot.as_ref().filter(|it| it.last.index > state.applied().last.index)
-        {
-            install_snapshot(&log, snapshot, &mut state)?;
-            // A crash during an install can leave entries of another history after the snapshot.
-            if !recovered.may_hold(snapshot.last) {
-                last = snapshot.last.index;
-            }
-        }
-        if let Some((from, _)) = replay::<Box<dyn Error>>(&log, &mut state, last)? {
+        if let Some((from, _)) = catch_up::<Box<dyn Error>>(&log, &mut state)? {
             return Err(format!("entry {from} of its log is corrupt").into());
         }
         if !state.view().membership().names.contains_key(&identity.member) {
