@@ -20,6 +20,7 @@ mod confirm;
 mod connections;
 mod conventions;
 mod determinism;
+mod directories;
 mod endpoints;
 mod etcd;
 mod etcd_access;

@@ -73,7 +73,7 @@ pub fn last_state_of<D: Disk>(
     let directory = directory.map_err(|why| open_error(&checks, why))?;
     require_scan(&disk)?;
     let Started { lock, identity, log, mut store, plan } =
-        directory.open_store(decide).map_err(start_error)?;
+        directory.open_store(decide, None).map_err(start_error)?;
     let held = match plan {
         Plan::Look { held } if !force => {
             return Err(BackupError::Refused(format!(

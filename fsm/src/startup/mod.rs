@@ -82,6 +82,15 @@ impl Refusal {
     }
 }
 
+impl From<Refusal> for HomeError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Directory { why, .. } => why,
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
 /// A data directory that is checked and locked, with its log open.
 pub struct Directory<D: Disk> {
     disk: D,
@@ -229,15 +238,26 @@ impl<D: Disk> Directory<D> {
         .map_err(storage_error)
     }
 
-    /// Opens the store as decided, without a replica.
-    pub(crate) fn open_store(self, decide: Decide) -> Result<Started<D>, StartError> {
+    /// Opens the store as decided, without a replica. `cache_bytes` replaces the size in its settings.
+    pub(crate) fn open_store(
+        self,
+        decide: Decide,
+        cache_bytes: Option<usize>,
+    ) -> Result<Started<D>, StartError> {
         let Identity { cluster, epoch, .. } = *self.home.identity();
         let usual = (self.settings)(cluster, epoch);
-        let cache_bytes = self.memory.map_or(usual.cache_bytes, |shares| shares.pages);
+        let cache_bytes = cache_bytes.unwrap_or(usual.cache_bytes);
         let settings = StoreOptions { group: self.group, cache_bytes, ..usual };
-        let mut started = open::open_store(self.home, self.disk, settings, &self.store, decide)?;
-        self.memory.into_iter().for_each(|shares| started.store.share_memory(shares));
-        Ok(started)
+        open::open_store(self.home, self.disk, settings, &self.store, decide)
+    }
+
+    /// Opens the store of an additional group, whose host opens the replica.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    #[doc(hidden)]
+    pub fn into_store(self, cache_bytes: usize) -> Result<Started<D>, StartError> {
+        self.open_store(decide_online, Some(cache_bytes))
     }
 
     /// Opens the store as decided, and the replica on log and store.
@@ -256,8 +276,10 @@ impl<D: Disk> Directory<D> {
             let Identity { cluster, name, .. } = self.identity();
             PartitionStorage::inherit(disk.clone(), *cluster, name).map_err(storage_error)?;
         }
-        let started = self.open_store(decide_online)?;
+        let memory = self.memory;
+        let started = self.open_store(decide_online, memory.map(|shares| shares.pages))?;
         let Started { lock, identity, mut log, mut store, plan } = started;
+        memory.into_iter().for_each(|shares| store.share_memory(shares));
         let replica = open_replica(config(&identity), seed, &mut log, &mut store, now)
             .map_err(Refusal::Replica)?;
         Ok(Member { lock, identity, plan, log, store, replica, disk })

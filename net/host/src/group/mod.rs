@@ -86,7 +86,8 @@ impl<M: StateMachine> Group<M> {
             let (lock, _, log) = home.into_parts();
             machine(disk).map(|machine| (lock, log, machine))
         };
-        start(host.core(), number, parts, None).await
+        let open = move |disk, options: &_| DataDir::open_group(disk, number, options);
+        start(host.core(), number, open, parts, None).await
     }
 
     /// Its number.

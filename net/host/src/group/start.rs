@@ -17,11 +17,11 @@ use crate::runner::rollback::RollbackDetector;
 use crate::runner::{Opened, RealLog, Runner};
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
-use holdfast_consensus::traits::{LogStore, StateMachine};
+use holdfast_consensus::traits::StateMachine;
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
-use holdfast_log::startup::open_replica;
-use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, RealDisk};
+use holdfast_log::startup::{Directory, open_replica};
+use holdfast_log::{HomeError, HomeOptions, Identity, RealDisk};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
@@ -63,11 +63,17 @@ type Lock = Box<dyn Send + Sync>;
 /// Marks a closed state machine that a majority has contradicted with this evidence. Returns the reason to report.
 type OnDivergence = fn(&RealDisk, &str) -> StopReason;
 
-/// Opens a group. `storage` returns the lock of its directory, its log and its state machine.
-pub async fn start<M: StateMachine, E: Display>(
+/// The directory of a group, which moves between blocking jobs.
+pub trait GroupDirectory: Directory<Error: Into<HomeError>> + Send + 'static {}
+
+impl<D: Directory<Error: Into<HomeError>> + Send + 'static> GroupDirectory for D {}
+
+/// Opens a group. `open` checks and locks its directory. `storage` returns that lock, its log and its state machine.
+pub async fn start<D: GroupDirectory, M: StateMachine, E: Display>(
     host: &Arc<HostCore>,
     group: u64,
-    storage: impl FnOnce(DataDir<RealDisk>, &RealDisk) -> Result<(Lock, RealLog, M), E> + Send + 'static,
+    open: impl FnOnce(RealDisk, &HomeOptions) -> Result<D, D::Error> + Send + 'static,
+    storage: impl FnOnce(D, &RealDisk) -> Result<(Lock, RealLog, M), E> + Send + 'static,
     on_divergence: Option<OnDivergence>,
 ) -> Result<Group<M>, GroupError> {
     if group == 0 {
@@ -79,9 +85,15 @@ pub async fn start<M: StateMachine, E: Display>(
     wait_for_host(host, group).await?;
     let dir = host.settings.data_dir.join(group_dir(group));
     let (path, options) = (dir.clone(), host.settings.home().map_err(GroupError::Random)?);
-    let (disk, home) = blocking(group, move || open_data_dir(&path, group, &options)).await?;
+    let (disk, home) = blocking(group, move || {
+        let disk = env::create_disk(&path)
+            .map_err(|error| GroupError::Disk { dir: display_path(&path), error })?;
+        let home = open(disk.clone(), &options).map_err(|e| data_dir_error(&path, e))?;
+        Ok((disk, home))
+    })
+    .await?;
     let (mut home, local) = join_or_check(host, group, &dir, home).await?;
-    let detector = RollbackDetector::of(host, group, &home.log().recovered());
+    let detector = RollbackDetector::of(host, group, &home.recovered());
     let (config, seed) =
         (host.settings.replica(local.member), clock::random_u64().map_err(GroupError::Random)?);
     let (mut opened, lock, disk) = blocking(group, move || {
@@ -150,18 +162,18 @@ async fn run<M: StateMachine>(
 }
 
 /// Joins the group, or checks an existing member for a rollback.
-async fn join_or_check(
+async fn join_or_check<D: GroupDirectory>(
     host: &HostCore,
     group: u64,
     dir: &Path,
-    home: DataDir<RealDisk>,
-) -> Result<(DataDir<RealDisk>, LocalMember), GroupError> {
+    home: D,
+) -> Result<(D, LocalMember), GroupError> {
     // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
     let was_member = home.is_formed();
     let mut home =
         if was_member { home } else { bootstrap_or_join(host, group, dir, home).await? };
     let local = local_member(host, group, dir, home.identity())?;
-    let recovered = home.log().recovered();
+    let recovered = home.recovered();
     if was_member && let Some(why) = rollback::check(host, local, &recovered).await {
         tracing::error!(group, "this member of group {group} is fenced: {why}");
         let dir = dir.to_path_buf();
@@ -199,20 +211,8 @@ fn display_path(dir: &Path) -> String {
     dir.display().to_string()
 }
 
-fn open_data_dir(
-    dir: &Path,
-    group: u64,
-    options: &HomeOptions,
-) -> Result<(RealDisk, DataDir<RealDisk>), GroupError> {
-    let disk = env::create_disk(dir)
-        .map_err(|error| GroupError::Disk { dir: display_path(dir), error })?;
-    let home =
-        DataDir::open_group(disk.clone(), group, options).map_err(|e| data_dir_error(dir, e))?;
-    Ok((disk, home))
-}
-
-fn data_dir_error(dir: &Path, error: HomeError) -> GroupError {
-    GroupError::Home { dir: display_path(dir), error }
+fn data_dir_error(dir: &Path, error: impl Into<HomeError>) -> GroupError {
+    GroupError::Home { dir: display_path(dir), error: error.into() }
 }
 
 /// Returns this member's identity, if its directory belongs to the node's cluster.
@@ -232,12 +232,12 @@ fn local_member(
 }
 
 /// Bootstraps or joins the group. The member id is durable before any peer learns it.
-async fn bootstrap_or_join(
+async fn bootstrap_or_join<D: GroupDirectory>(
     host: &HostCore,
     group: u64,
     dir: &Path,
-    mut home: DataDir<RealDisk>,
-) -> Result<DataDir<RealDisk>, GroupError> {
+    mut home: D,
+) -> Result<D, GroupError> {
     let me = host.peers.me();
     let here = Here { node: me.member.0, member: home.identity().member.0 };
     let (log_limiter, mut stopping) = (LogLimiter::default(), host.groups.stopping());
@@ -269,19 +269,19 @@ async fn bootstrap_or_join(
 
 /// An initial member writes the first configuration to its log, so that any of them can become
 /// leader. Other members have no configuration until the group adds them.
-fn initialize(
-    home: &mut DataDir<RealDisk>,
+fn initialize<D: Directory>(
+    home: &mut D,
     cluster: ClusterId,
     founded: &Founded,
-) -> Result<(), HomeError> {
+) -> Result<(), D::Error> {
     let membership = founded.membership();
     match membership.is_voter(home.identity().member) {
-        true => home.bootstrap(cluster, founded.epoch, membership),
+        true => home.create(cluster, founded.epoch, membership),
         false => {
             tracing::warn!(
                 "this member of an additional group is empty, and waits for the group's leader to add it"
             );
-            home.adopt(cluster, founded.epoch)
+            home.join(cluster, founded.epoch, None)
         }
     }
 }

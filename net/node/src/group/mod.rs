@@ -17,8 +17,9 @@ pub use registry::{is_taken, record_key};
 use crate::node::store::diverged;
 use crate::node::store::report_corruption;
 use crate::node::{Node, RealStore, plan_text, prepare_store};
+use holdfast_fsm::startup::{Directory, Partitions};
 use holdfast_fsm::{MemoryShares, Started, StoreOptions};
-use holdfast_log::{DataDir, Identity, RealDisk};
+use holdfast_log::RealDisk;
 use std::sync::Arc;
 
 /// False only if the group is known to have no data yet. Call it after a read barrier.
@@ -35,10 +36,11 @@ pub(crate) async fn open_store(
     let (metrics, budget) = (Arc::clone(node.metrics()), Arc::clone(&node.disk_budget));
     // Streams are written in key order, so they gain nothing from a large cache or overlay.
     let cache_bytes = MemoryShares::of(node.memory_budget.min(MemoryShares::LARGE_BUDGET)).unit;
-    let open = move |home: DataDir<RealDisk>, disk: &RealDisk| {
-        let Identity { cluster, epoch, .. } = *home.identity();
-        let options = StoreOptions { group, cache_bytes, ..StoreOptions::new(cluster, epoch) };
-        let started = holdfast_fsm::start(home, disk.clone(), options);
+    let open = move |disk, options: &_| {
+        Directory::open_group(disk, group, options, StoreOptions::new, Partitions::Elsewhere)
+    };
+    let storage = move |directory: Directory<RealDisk>, _: &RealDisk| {
+        let started = directory.into_store(cache_bytes);
         let Started { lock, log, mut store, plan, .. } = started.map_err(|e| e.to_string())?;
         tracing::info!(group, "group {group}: {}", plan_text(&plan));
         report_corruption(&plan, &log, &metrics);
@@ -47,5 +49,5 @@ pub(crate) async fn open_store(
             .map_err(|e| format!("cannot start a thread: {e}"))?;
         Ok::<_, String>((lock, log, store))
     };
-    holdfast_host::group::start(node.host(), group, open, Some(diverged)).await
+    holdfast_host::group::start(node.host(), group, open, storage, Some(diverged)).await
 }
