@@ -202,10 +202,6 @@ impl<A: Replicated> Registry for AppRegistry<A> {
         Gate::new(&self.view, Vec::new()).admits(runs)
     }
 
-    fn diverged(&self, disk: &RealDisk, evidence: &str) -> Option<String> {
-        Some(holdfast_durable::internal::mark_diverged(disk, evidence))
-    }
-
     fn lacks_data(&self, learner: MemberId) -> bool {
         let Some(host) = self.host.upgrade() else { return true };
         let build = host.member_builds().into_iter().find(|it| it.member == learner);

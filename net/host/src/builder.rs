@@ -12,10 +12,11 @@ use crate::plain;
 use crate::restore::{BackupFile, OpenOptions};
 use crate::tls::Security;
 use crate::wording::FrontEnd;
+use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Advised, Backup, StoreSettings, announced};
+use holdfast_durable::internal::{Advised, Backup, StoreSettings, announced, mark_diverged};
 use holdfast_durable::replicated::Replicated;
 use holdfast_log::RealDisk;
 use holdfast_socket::address::HostPort;
@@ -201,8 +202,13 @@ impl Builder {
         let compare_interval = self.compare_interval;
         let settings = self.validate(address).map_err(HostError::from)?;
         let settings = Settings { newest_type: announced::<A>(), ..settings };
-        // A database fails in its own ways, so no error is known to be permanent.
-        let options = plain::Options { backup, outlasts_faults: A::IS_DATABASE };
+        let options = plain::Options {
+            backup,
+            // A database fails in its own ways, so no error is known to be permanent.
+            outlasts_faults: A::IS_DATABASE,
+            // The state is kept, because the majority can be wrong.
+            on_divergence: Some(|disk, why| StopReason::NeedsOperator(mark_diverged(disk, why))),
+        };
         let host = plain::start(settings, options, listener, open, AppRegistry::install).await?;
         maintain::<A>(Arc::clone(&host.core), host.view().clone(), compare_interval);
         Ok(host)

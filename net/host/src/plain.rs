@@ -7,12 +7,11 @@ use crate::host::Host;
 use crate::host_core::{HostCore, Settings};
 use crate::peer::Listener;
 use crate::restore::{BackupFile, HostDirectory};
-use crate::runner::RealLog;
+use crate::runner::{OnDivergence, RealLog};
 use crate::startup::Startup;
-use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{LogId, Micros};
-use holdfast_durable::internal::{Advice, Advised, Finding};
+use holdfast_durable::internal::{Advice, Advised};
 use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
 use std::sync::Arc;
@@ -34,6 +33,7 @@ pub(crate) struct Options {
     pub(crate) backup: Option<BackupFile>,
     /// A failing state machine is reopened for as long as it takes.
     pub(crate) outlasts_faults: bool,
+    pub(crate) on_divergence: Option<OnDivergence>,
 }
 
 /// Stops a host whose start is cancelled, because no handle to it would exist.
@@ -50,7 +50,7 @@ impl Drop for StopOnDrop<'_> {
 /// Starts the core thread, and returns once the state machine is open. `prepare` runs before the replica starts.
 pub(crate) async fn start<M: StateMachine>(
     settings: Settings,
-    Options { backup, outlasts_faults }: Options,
+    mut application: Options,
     listener: Listener,
     open: impl FnOnce(&RealDisk) -> Result<M, Advised<String>> + Send + 'static,
     prepare: Prepare<M>,
@@ -62,7 +62,7 @@ pub(crate) async fn start<M: StateMachine>(
         let options = startup.host.settings.home().map_err(HostError::Random)?;
         let mut home = HostDirectory::open(&startup.disk, &options)?;
         let host = Arc::clone(&startup.host);
-        if let Some(file) = backup.filter(|_| !home.is_formed()) {
+        if let Some(file) = application.backup.take().filter(|_| !home.is_formed()) {
             let backup = file.read().map_err(|error| host.fail(error))?;
             startup.backup = Some(home.backup.insert(backup).label.clone());
         }
@@ -81,7 +81,7 @@ pub(crate) async fn start<M: StateMachine>(
             // The caller has cancelled the start.
             return Ok(());
         }
-        run(startup, listener, outlasts_faults, home, machine).await.inspect_err(|error| {
+        run(startup, listener, application, home, machine).await.inspect_err(|error| {
             if let HostError::Stopped(reason) = error {
                 host.report_stop(0, reason);
             }
@@ -105,7 +105,7 @@ pub(crate) async fn start<M: StateMachine>(
 async fn run<M: StateMachine>(
     startup: Startup,
     listener: Listener,
-    outlasts_faults: bool,
+    Options { outlasts_faults, on_divergence, .. }: Options,
     mut directory: HostDirectory,
     machine: M,
 ) -> Result<(), HostError> {
@@ -124,12 +124,9 @@ async fn run<M: StateMachine>(
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
     let host = Arc::clone(&startup.host);
     let stopped = startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?;
-    let diverged = host.registry().and_then(|registry| match registry.finding() {
-        Some(Finding::Diverged(evidence)) => registry.diverged(&disk, &evidence),
-        _ => registry.diverged(&disk, stopped.divergence()?),
-    });
-    let closed = stopped.close(&disk);
-    let Some(why) = diverged else { return closed };
-    let error = HostError::Stopped(StopReason::NeedsOperator(why));
-    Err(host.fail(Advised { error, advice: Some(Advice::Replace) }))
+    let is_marked = on_divergence.is_some() && stopped.has_diverged();
+    stopped.close(&disk, on_divergence).map_err(|error| match is_marked {
+        true => host.fail(Advised { error, advice: Some(Advice::Replace) }),
+        false => error,
+    })
 }

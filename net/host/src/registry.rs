@@ -64,11 +64,6 @@ pub trait Registry: Send + Sync + 'static {
         false
     }
 
-    /// Marks a state that differs from the majority's, and returns the message for the operator.
-    fn diverged(&self, _disk: &holdfast_log::RealDisk, _evidence: &str) -> Option<String> {
-        None
-    }
-
     /// What the comparisons of an application's states have found. This must not block.
     fn finding(&self) -> Option<Finding> {
         None

@@ -14,9 +14,8 @@ use crate::peer::groups::{LocalMember, Port};
 use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
 use crate::runner::rollback::RollbackDetector;
-use crate::runner::{Opened, RealLog, Runner};
+use crate::runner::{OnDivergence, Opened, RealLog, Runner};
 use holdfast_consensus::ClusterId;
-use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
@@ -59,9 +58,6 @@ async fn blocking<T: Send + 'static>(
 
 /// The lock of a directory.
 type Lock = Box<dyn Send + Sync>;
-
-/// Marks a closed state machine that a majority has contradicted with this evidence. Returns the reason to report.
-type OnDivergence = fn(&RealDisk, &str) -> StopReason;
 
 /// The directory of a group, which moves between blocking jobs.
 pub trait GroupDirectory: Directory<Error: Into<HomeError>> + Send + 'static {}
@@ -137,13 +133,7 @@ async fn run<M: StateMachine>(
     let (mut stopped, group) = (runner.run(inbox).await, reservation.group);
     stopped.join().await;
     let closed = env::blocking(move || {
-        let divergence = on_divergence.zip(stopped.divergence().map(str::to_owned));
-        let closed = match (stopped.close(&disk), divergence) {
-            (Err(HostError::Stopped(_)), Some((mark, evidence))) => {
-                Err(HostError::Stopped(mark(&disk, &evidence)))
-            }
-            (closed, _) => closed,
-        };
+        let closed = stopped.close(&disk, on_divergence);
         drop(lock);
         closed
     });

@@ -12,9 +12,14 @@ const DISPUTE: &str = "states differ";
 const PEER_DIVERGED: &str = "another member's state differs";
 
 impl<M: StateMachine> Runner<M> {
+    /// What the comparisons of an application's states have found.
+    pub(super) fn finding(&self) -> Option<Finding> {
+        self.link.host.registry().filter(|_| self.link.group == 0)?.finding()
+    }
+
     /// Stops the replica if a comparison has found its application's state wrong. Returns the application's dispute.
     fn heed_application(&mut self) -> Option<String> {
-        match self.link.host.registry().filter(|_| self.link.group == 0)?.finding()? {
+        match self.finding()? {
             Finding::Disputed(why) => Some(why),
             Finding::Diverged(evidence) => {
                 self.fail(evidence);

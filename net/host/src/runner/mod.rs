@@ -14,6 +14,7 @@ mod scrub;
 mod simulated;
 mod stop;
 
+pub(crate) use stop::OnDivergence;
 pub use stop::Stopped;
 
 use crate::clock;

@@ -12,6 +12,7 @@ use holdfast_consensus::job::{Call, ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Ticket};
+use holdfast_durable::internal::Finding;
 use holdfast_env::Task;
 use holdfast_log::RealDisk;
 use holdfast_log::home::fence;
@@ -133,8 +134,12 @@ impl<M: StateMachine> Runner<M> {
             let commit = self.replica.core().durable_commit();
             progress = status.held.is_none().then_some((status.proved, commit));
             let difference = self.replica.compared().contradiction.as_ref();
+            let difference = difference.filter(|_| self.stopped.is_some());
             divergence = difference.map(|it| it.evidence(&status.membership));
             self.handle.state.update(|p| (p.phase, p.replica) = (Phase::Stopping, Some(status)));
+        }
+        if let Some(Finding::Diverged(evidence)) = self.finding() {
+            divergence = Some(evidence);
         }
         // A panic can interrupt a step that has delivered outcomes.
         self.to_wake.iter().for_each(|outbox| outbox.wake());
@@ -145,6 +150,9 @@ impl<M: StateMachine> Runner<M> {
     }
 }
 
+/// Marks a closed state machine that a majority has contradicted with this evidence. Returns the reason to report.
+pub(crate) type OnDivergence = fn(&RealDisk, &str) -> StopReason;
+
 /// A replica whose loop has ended. Its storage is still open.
 pub struct Stopped<M> {
     lanes: Lanes<M>,
@@ -154,14 +162,13 @@ pub struct Stopped<M> {
     rolled_back: Option<String>,
     /// The durable end of the log and its durable commit index. `None` if the directory must not be modified.
     progress: Option<(LogId, Index)>,
+    /// The evidence, if a majority holds another state.
     divergence: Option<String>,
 }
 
 impl<M: StateMachine> Stopped<M> {
-    /// The evidence, if the replica stopped because a majority holds another state.
-    #[must_use]
-    pub fn divergence(&self) -> Option<&str> {
-        self.divergence.as_deref().filter(|_| self.reason.is_some())
+    pub(crate) const fn has_diverged(&self) -> bool {
+        self.divergence.is_some()
     }
 
     /// True after a graceful stop of a member that is not fenced.
@@ -179,12 +186,16 @@ impl<M: StateMachine> Stopped<M> {
         }
     }
 
-    /// Closes the storage. Hold the directory's lock until then.
+    /// Closes the storage, and marks a state that has diverged. Hold the directory's lock until then.
     ///
     /// # Errors
     /// [`HostError::Stopped`] if the replica stopped itself.
-    pub fn close(self, disk: &RealDisk) -> Result<(), HostError> {
-        let storage = self.lanes.into_storage();
+    pub fn close(mut self, disk: &RealDisk, mark: Option<OnDivergence>) -> Result<(), HostError> {
+        let mut storage = self.lanes.into_storage();
+        if let Some((mark, evidence)) = mark.zip(self.divergence) {
+            storage = None;
+            self.reason = Some(mark(disk, &evidence));
+        }
         if let Some(why) = self.rolled_back {
             fence(disk, &why)?;
         }

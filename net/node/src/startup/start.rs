@@ -13,7 +13,6 @@ use holdfast_fsm::plane::PartitionStorage;
 use holdfast_fsm::records::VolumeId;
 use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
 use holdfast_fsm::{MemoryShares, Metastore, StoreOptions};
-use holdfast_host::HostError;
 use holdfast_host::clock;
 use holdfast_host::internal::{Listener, Startup};
 use holdfast_log::{Identity, RealDisk};
@@ -120,14 +119,7 @@ async fn run_replica(
     *node.unlocked.write().await = true;
     worker.join().await;
     scanner.join().await;
-    let stopped = stopped?;
-    let divergence = stopped.divergence().map(str::to_owned);
-    match (stopped.close(&disk), divergence) {
-        (Err(HostError::Stopped(_)), Some(evidence)) => {
-            Err(NodeError::Stopped(diverged(&disk, &evidence)))
-        }
-        (closed, _) => Ok(closed?),
-    }
+    Ok(stopped?.close(&disk, Some(diverged))?)
 }
 
 /// Opens the directories of the node's partitions, and tells the peers which disk they are on.
