@@ -268,6 +268,7 @@ impl Builder {
             write_timeout: Duration::from_secs(10),
             newest_type: 0,
             lag: Lag::default(),
+            is_lineage_unknown: true,
             front_end: self.front_end,
         })
     }

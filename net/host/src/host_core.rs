@@ -87,6 +87,8 @@ pub struct Settings {
     pub newest_type: u16,
     /// How far group 0 may lag and still be ready.
     pub lag: Lag,
+    /// Its backups have no cluster id, so any older rival may be the source of a restored cluster.
+    pub is_lineage_unknown: bool,
     /// Words the remedies in messages.
     pub front_end: FrontEnd,
 }

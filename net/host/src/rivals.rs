@@ -3,7 +3,6 @@
 use crate::clock;
 use crate::error::HostError;
 use crate::host_core::HostCore;
-use crate::wording::FrontEnd;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
 pub use holdfast_consensus::rivals::Source;
@@ -32,8 +31,7 @@ impl HostCore {
             |error: io::Error| HostError::Disk { dir: disk.root().display().to_string(), error };
         let read = |name| whole::read(disk, name, BYTES_MAX).map_err(failed);
         let (marker, me) = (read(RESTORED)?, self.peers.me());
-        self.peers.rivals().is_lineage_unknown =
-            !matches!(self.settings.front_end, FrontEnd::Executable);
+        self.peers.rivals().is_lineage_unknown = self.settings.is_lineage_unknown;
         if let Some(text) = marker.as_ref().or(read(SOURCE)?.as_ref()) {
             match serde_json::from_slice(text) {
                 Ok(source) => self.peers.rivals().source = Some(source),

@@ -191,6 +191,7 @@ impl NodeBuilder {
             write_timeout: config.write_timeout,
             newest_type: self.newest_type,
             lag: self.lag,
+            is_lineage_unknown: false,
             front_end: FrontEnd::Executable,
         }
     }
