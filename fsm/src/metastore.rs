@@ -660,12 +660,8 @@ fn remove_leftovers<D: Disk>(disk: &D, prefixes: &[&str]) -> Result<(), StoreFau
 }
 
 fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), StoreFault> {
-    match disk.unlink(path) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(disk_fault(&format!("remove {path}"), &e))
-        }
-        _ => Ok(()),
-    }
+    holdfast_log::disk::tree::remove_file(disk, path)
+        .map_err(|e| disk_fault(&format!("remove {path}"), &e))
 }
 
 fn sync_dir<D: Disk>(disk: &D) -> Result<(), StoreFault> {

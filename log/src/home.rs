@@ -11,6 +11,7 @@ use crate::disk::{Disk, Mode};
 use crate::fault::{REMEDY, remedy};
 use crate::format::segment::Owner;
 use crate::identity::{BadIdentity, Identity, IdentityState};
+use crate::layout::{FORMED, GROUPS, LOCK};
 use crate::log::Log;
 use crate::options::LogOptions;
 use crate::recovery::dry_run;
@@ -25,9 +26,6 @@ use holdfast_consensus::{
 };
 use std::io;
 use thiserror::Error;
-
-const LOCK: &str = "lock";
-const FORMED: &str = "formed";
 
 /// How to open a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +107,7 @@ pub const SET_ASIDE_PREFIX: &str = "before-recovery-";
 /// Returns a group's path within the data directory. Group 0 is at the root, `""`.
 #[must_use]
 pub fn group_dir(group: u64) -> String {
-    if group == 0 { String::new() } else { format!("groups/{group}") }
+    if group == 0 { String::new() } else { format!("{GROUPS}/{group}") }
 }
 
 /// An open data directory.

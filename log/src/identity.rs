@@ -42,7 +42,7 @@ pub struct Identity {
 }
 
 /// The identity file.
-pub(crate) const IDENTITY: &str = "identity";
+pub(crate) use crate::layout::IDENTITY;
 const MAGIC: [u8; 8] = *b"HFIDENTY";
 /// Version of the identity file that this build reads and writes.
 const FORMAT: u32 = 1;

@@ -47,6 +47,8 @@ mod fuzz;
 pub mod home;
 mod identity;
 pub mod inspect;
+#[doc(hidden)]
+pub mod layout;
 mod log;
 #[cfg(all(test, loom))]
 mod loom_tests;

@@ -216,10 +216,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
         }
         let (head, mut space) = (encode_label(&label)?, self.space());
         let begin = || -> io::Result<D::File> {
-            match self.disk.unlink(&path) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-                _ => {}
-            }
+            holdfast_disk::tree::remove_file(&self.disk, &path)?;
             let file = self.disk.open(&path, Mode::CreateNew)?;
             // Reserve the space first. A snapshot that does not fit is retried repeatedly, and must
             // not fill the disk each time.

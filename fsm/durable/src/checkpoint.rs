@@ -5,6 +5,7 @@ use crate::application::Application;
 use crate::format::LoadError;
 use crate::state::State;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_disk::tree::remove_file;
 use holdfast_disk::{Disk, DiskFile, Mode, atomic_file, is_full, remedy};
 use std::io;
 
@@ -94,7 +95,7 @@ pub(crate) fn publish<T>(disk: &impl Disk, synced: io::Result<T>) -> Result<T, S
     };
     synced.and_then(rename).map_err(|error| {
         // A partial file would occupy space that the log needs.
-        match remove(disk, TEMPORARY) {
+        match remove_file(disk, TEMPORARY) {
             Ok(()) => fault("write", FILE, &error),
             Err(cleanup) => {
                 fault(&format!("remove {TEMPORARY} ({cleanup}) or write"), FILE, &error)
@@ -111,13 +112,6 @@ pub(crate) fn make_directory(disk: &impl Disk) -> io::Result<()> {
 /// Creates a temporary file in the store's directory, in place of any that a crash has left.
 pub(crate) fn create<D: Disk>(disk: &D, path: &str) -> io::Result<D::File> {
     make_directory(disk)?;
-    remove(disk, path)?;
+    remove_file(disk, path)?;
     disk.open(path, Mode::CreateNew)
-}
-
-pub(crate) fn remove(disk: &impl Disk, path: &str) -> io::Result<()> {
-    match disk.unlink(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }

@@ -1,9 +1,10 @@
 //! A serialized state on its way to a checkpoint or a snapshot. A large one is kept in a file instead of in memory.
 
 use crate::application::Application;
-use crate::checkpoint::{create, remove};
+use crate::checkpoint::create;
 use crate::state::State;
 use holdfast_consensus::traits::SNAPSHOT_CHUNK_MAX;
+use holdfast_disk::tree::remove_file;
 use holdfast_disk::{Disk, DiskFile};
 use std::io::{self, BufReader, Read, Write};
 use std::sync::{Arc, LazyLock};
@@ -88,7 +89,7 @@ impl<D: Disk> Spool<D> {
             none => {
                 let file = create(&self.disk, self.path)?;
                 if self.is_anonymous {
-                    remove(&self.disk, self.path)?;
+                    remove_file(&self.disk, self.path)?;
                 }
                 file.write_at(0, &self.memory)?;
                 self.memory = Vec::new();

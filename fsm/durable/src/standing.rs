@@ -2,9 +2,10 @@
 //!
 //! Each fact is a file beside the state, because it is not replicated. Earlier releases ignore these files.
 
-use crate::checkpoint::{fault, make_directory, remove};
+use crate::checkpoint::{fault, make_directory};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::types::Index;
+use holdfast_disk::tree::remove_file;
 use holdfast_disk::{Disk, atomic_file};
 use std::io;
 
@@ -52,6 +53,6 @@ fn set(disk: &impl Disk, path: &str, content: Option<String>) -> io::Result<()> 
             make_directory(disk).and_then(|()| atomic_file::replace(disk, path, text.as_bytes()))
         }
         // A removal need not be durable. A file that returns only makes the member more careful until the next comparison.
-        None => remove(disk, path),
+        None => remove_file(disk, path),
     }
 }

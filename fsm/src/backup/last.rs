@@ -13,9 +13,9 @@ use crate::store::{OpenError, disk_fault};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Membership};
 use holdfast_log::disk::Disk;
+use holdfast_log::disk::tree::remove_file;
 use holdfast_log::restore::catch_up;
 use holdfast_log::{HomeError, HomeOptions, Identity};
-use std::io;
 
 /// The last state of a stopped member, and how it was derived.
 pub struct LastState<D: Disk> {
@@ -94,12 +94,8 @@ pub fn last_state_of<D: Disk>(
 /// Without its summary, every page of the store is verified when it opens. A corrupt store is then rebuilt, instead of
 /// failing in the middle of the image.
 fn require_scan(disk: &impl Disk) -> Result<(), BackupError> {
-    match disk.unlink(SUMMARY_FILE) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => {
-            Err(disk_fault(&format!("remove {SUMMARY_FILE}"), &e).into())
-        }
-        _ => Ok(()),
-    }
+    let removed = remove_file(disk, SUMMARY_FILE);
+    Ok(removed.map_err(|e| disk_fault(&format!("remove {SUMMARY_FILE}"), &e))?)
 }
 
 /// A disk error keeps its type: unlike a rejected directory, it may be gone at the next attempt.

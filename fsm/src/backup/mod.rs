@@ -7,10 +7,10 @@
 //! tombstones.
 
 /// The marker file of an unfinished `recover`. No node starts on a data directory that contains it.
-pub const RECOVERY: &str = "recovery.json";
+pub const RECOVERY: &str = holdfast_log::layout::RECOVERY;
 
 /// The marker file of an unfinished `import`. No node starts on a data directory that contains it.
-pub const IMPORT: &str = "import.incomplete";
+pub const IMPORT: &str = holdfast_log::layout::IMPORT;
 
 mod archive;
 mod bootstrap;

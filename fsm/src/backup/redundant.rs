@@ -17,6 +17,7 @@ use crate::store::{STORE_DIR, StoreOptions};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_log::disk::Disk;
+use holdfast_log::disk::tree::if_present;
 use holdfast_log::{HomeOptions, IdentityState, LogOptions, Overlay, inspect};
 use std::io;
 
@@ -31,10 +32,8 @@ pub struct RedundantFiles {
 }
 
 fn paths(disk: &impl Disk, folder: &str) -> io::Result<Vec<String>> {
-    match disk.list(folder) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        names => Ok(names?.iter().map(|name| format!("{folder}/{name}")).collect()),
-    }
+    let names = if_present(disk.list(folder))?.unwrap_or_default();
+    Ok(names.iter().map(|name| format!("{folder}/{name}")).collect())
 }
 
 impl RedundantFiles {

@@ -14,22 +14,19 @@ use super::decision::{Plan, Refused, StoreFacts, decide_online};
 use super::explain::Stage;
 use super::open::facts;
 use super::{Partitions, StoreSettings};
-use crate::backup::{IMPORT, RECOVERY};
 use crate::metastore::Metastore;
 use crate::plane::{DATA_DIRS, PartitionStorage, Volume};
 use crate::storage::ballast;
-use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions};
+use crate::store::{OpenError, STORE_FILE, StoreOptions};
 use holdfast_consensus::fault::{NEVER_OLDER, StoreFault};
 use holdfast_consensus::replica::refuse_alone;
 use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_log::disk::Disk;
+use holdfast_log::layout::{self, IMPORT, RECOVERY, Role};
 use holdfast_log::{
     Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, remedy, replacement,
 };
 use std::io;
-
-/// The directories other than those of the partition storage. `""` is the root.
-const DIRS: [&str; 4] = ["", "log", "snap", STORE_DIR];
 
 /// Runs all checks, then opens the log. Like [`super::Directory::open`], for callers that need
 /// only the [`DataDir`]. `store` gives the settings of the store for a cluster and epoch.
@@ -207,7 +204,8 @@ fn lost_log_error(group: u64, what: &str) -> String {
 /// Checks that this process can use every file.
 fn check_files<D: Disk>(disk: &D, partitions: Partitions) -> Result<(), String> {
     let ours = partitions == Partitions::Here;
-    for dir in DIRS.into_iter().chain(DATA_DIRS.into_iter().filter(|_| ours)) {
+    let own = [""].into_iter().chain(layout::names(&[Role::Private]));
+    for dir in own.chain(DATA_DIRS.into_iter().filter(|_| ours)) {
         check_dir(disk, dir)?;
     }
     // A directory that cannot be listed was rejected above or does not exist. Opening the log

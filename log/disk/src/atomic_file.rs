@@ -35,10 +35,7 @@ pub fn read<D: Disk>(disk: &D, path: &str, max_bytes: u64) -> io::Result<Option<
 /// crash may leave either version.
 pub fn replace<D: Disk>(disk: &D, path: &str, bytes: &[u8]) -> io::Result<()> {
     let tmp = format!("{path}.tmp");
-    match disk.unlink(&tmp) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
+    crate::tree::remove_file(disk, &tmp)?;
     let file = disk.open(&tmp, Mode::CreateNew)?;
     file.write_at(0, bytes)?;
     file.sync()?;

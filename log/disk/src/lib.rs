@@ -41,6 +41,8 @@ pub mod real;
 mod remedy;
 mod rng;
 mod space;
+#[doc(hidden)]
+pub mod tree;
 
 pub use disk::{Disk, DiskFile, Mode};
 pub use mem_disk::{MemDisk, MemFile};

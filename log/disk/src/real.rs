@@ -13,6 +13,8 @@ mod private;
 mod simulated;
 mod space;
 
+#[doc(hidden)]
+pub use private::PRIVATE;
 pub use simulated::RealFile;
 
 use crate::{Disk, DiskFile, MemDisk, Mode};

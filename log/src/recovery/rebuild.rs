@@ -22,7 +22,6 @@ use crate::write::spare::{SpareFile, make_now, name_segment, shortest_spare, tak
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::LogFault;
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 
 /// The size to which startup limits a new segment if no spare exists. Zero-filling a full segment
@@ -379,11 +378,7 @@ pub(crate) fn remove_superseded<D: Disk>(
     if superseded.is_empty() {
         return Ok(());
     }
-    let remove = |path: &String| match disk.unlink(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    };
-    (superseded.iter().try_for_each(remove))
+    (superseded.iter().try_for_each(|path| holdfast_disk::tree::remove_file(disk, path)))
         .and_then(|()| disk.sync_dir(LOG_DIR))
         .map_err(|e| poison("remove superseded files", e))?;
     superseded.clear();

@@ -7,13 +7,10 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
 pub use holdfast_consensus::rivals::Source;
 use holdfast_consensus::rivals::{is_restored, is_sole_voter};
+use holdfast_log::layout::{RESTORED, SOURCE};
 use holdfast_log::{Disk, DiskFile, RealDisk, whole};
 use std::io;
 
-/// Holds the [`Source`] of a restored member until its first start.
-pub const RESTORED: &str = "restored.json";
-/// The name of that file afterwards.
-pub const SOURCE: &str = "source.json";
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Marks a data directory as restored from this cluster and recovery epoch. The caller syncs the directory.

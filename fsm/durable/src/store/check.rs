@@ -1,11 +1,11 @@
 //! Tests an implementation of [`Store`] on real files.
 
-use super::folders::remove_tree;
 use super::settings::StoreSettings;
 use super::{Directory, Note, Result, Store};
 use crate::application::Context;
 use crate::hash::named_hash;
 use crate::value;
+use holdfast_disk::tree::remove_tree;
 use holdfast_disk::{Disk, RealDisk};
 use std::fmt::Debug;
 use std::path::Path;

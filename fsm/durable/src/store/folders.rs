@@ -11,8 +11,9 @@
 
 use super::Directory;
 use super::settings::StoreSettings;
-use crate::checkpoint::{DIRECTORY, make_directory, remove};
+use crate::checkpoint::{DIRECTORY, make_directory};
 use holdfast_consensus::types::Index;
+use holdfast_disk::tree::{remove_file, remove_tree};
 use holdfast_disk::{Disk, DiskFile, Mode, RealDisk, RealFile};
 use std::io;
 
@@ -111,7 +112,7 @@ impl Folders {
         if let Some(number) = self.numbers()?.pop() {
             rewrite_tree(&self.disk, &self.path(number))?;
         }
-        remove(&self.disk, &self.rewrite_marker())
+        remove_file(&self.disk, &self.rewrite_marker())
     }
 
     fn path(&self, number: u64) -> String {
@@ -202,22 +203,6 @@ impl Folders {
             self.remove_staged()?;
         }
         Ok(())
-    }
-}
-
-/// Removes a file, or a directory with its content, if it exists.
-pub(super) fn remove_tree(disk: &RealDisk, path: &str) -> io::Result<()> {
-    match disk.is_dir(path) {
-        Ok(true) => {
-            for name in disk.list(path)? {
-                remove_tree(disk, &format!("{path}/{name}"))?;
-            }
-            disk.sync_dir(path)?;
-            disk.remove_dir(path)
-        }
-        Ok(false) => disk.unlink(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
     }
 }
 

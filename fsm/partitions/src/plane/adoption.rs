@@ -5,6 +5,7 @@ use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::{PartitionStorage, Place, disk};
 use crate::guard::Keep;
 use crate::stamp::{CopyStamp, Stamp};
+use holdfast_disk::tree::exists;
 use holdfast_disk::{Disk, DiskFile, Mode};
 
 impl CopyStamp {
@@ -47,7 +48,7 @@ impl<D: Disk> PartitionStorage<D> {
         reopens: bool,
     ) -> Result<(), Keep> {
         let (to, exists) =
-            (Place::of(new).dir(), |path: &str| files::exists(&self.disk, path).map_err(disk));
+            (Place::of(new).dir(), |path: &str| exists(&self.disk, path).map_err(disk));
         self.locked(&new.topic.name, || {
             let is_trashed = !exists(&from.dir())?;
             let dir = if is_trashed { from.trash_dir() } else { from.dir() };

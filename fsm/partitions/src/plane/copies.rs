@@ -8,6 +8,7 @@ use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
 use crate::metadata::Metadata;
 use crate::stamp::CopyStamp;
 use holdfast_disk::Disk;
+use holdfast_disk::tree::exists;
 
 impl Checksummed for CopyStamp {
     const MAGIC: [u8; 8] = *b"HFCOPYST";
@@ -55,16 +56,16 @@ impl<D: Disk> PartitionStorage<D> {
 
     fn create_locked(&self, copy: &CopyStamp, place: &Place) -> Result<(), PlaneError> {
         self.retry_failed_sync()?;
-        if files::exists(&self.disk, &place.dir())? {
+        if exists(&self.disk, &place.dir())? {
             return self
                 .same_stamp(&place.dir(), copy)
                 .map_err(|keep| PlaneError::Occupied { path: place.dir(), why: keep.to_string() });
         }
-        if files::exists(&self.disk, &place.trash_dir())? {
+        if exists(&self.disk, &place.trash_dir())? {
             return Err(PlaneError::InTrash(place.clone()));
         }
         let tmp = place.tmp_dir();
-        if files::exists(&self.disk, &tmp)? {
+        if exists(&self.disk, &tmp)? {
             // A failed attempt left this directory. It never contained records.
             files::remove_all(&self.disk, &tmp)?;
             self.disk.remove_dir(&tmp)?;
@@ -102,7 +103,7 @@ impl<D: Disk> PartitionStorage<D> {
         let place = Place::of(copy);
         self.locked(&copy.topic.name, || {
             self.retry_failed_sync()?;
-            if !files::exists(&self.disk, &place.dir())? {
+            if !exists(&self.disk, &place.dir())? {
                 return Err(PlaneError::Missing(place.clone()));
             }
             self.same_stamp(&place.dir(), copy).map_err(|keep| PlaneError::Occupied {
@@ -174,7 +175,7 @@ impl<D: Disk> PartitionStorage<D> {
             // If a write is in progress, the gate stays closed so that the next pass can succeed.
             self.gates.close(&place)?;
             let moved = final_check().and_then(|()| self.move_to_trash(&place, &permit));
-            match (&moved, files::exists(&self.disk, &place.dir())) {
+            match (&moved, exists(&self.disk, &place.dir())) {
                 (Err(_), Ok(true)) => self.gates.open(&place),
                 (_, Ok(false)) => self.gates.forget(&place),
                 // The copy may or may not still exist, so keep writers out.

@@ -88,15 +88,6 @@ pub(super) fn names<D: Disk>(disk: &D, dir: &str) -> io::Result<Vec<String>> {
     }
 }
 
-/// True if a file or directory exists at the path.
-pub(super) fn exists<D: Disk>(disk: &D, path: &str) -> io::Result<bool> {
-    match disk.is_dir(path) {
-        Ok(_) => Ok(true),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e),
-    }
-}
-
 /// Removes everything in a directory, but not the directory.
 pub(super) fn remove_all<D: Disk>(disk: &D, dir: &str) -> io::Result<()> {
     for name in disk.list(dir)? {

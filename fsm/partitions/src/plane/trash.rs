@@ -9,6 +9,7 @@ use crate::metadata::Metadata;
 use crate::stamp::CopyStamp;
 use holdfast_consensus::Micros;
 use holdfast_disk::Disk;
+use holdfast_disk::tree::exists;
 use serde::{Deserialize, Serialize};
 use std::sync::PoisonError;
 
@@ -103,7 +104,7 @@ impl<D: Disk> PartitionStorage<D> {
             if self.reason(&place.reason_name()).is_ok_and(|it| it.has_moved()) {
                 local::same_epoch(copy.placed.epoch, view.state_id()?.state_epoch)?;
             }
-            if files::exists(&self.disk, &place.dir()).map_err(disk)? {
+            if exists(&self.disk, &place.dir()).map_err(disk)? {
                 return Err(Keep::Occupied);
             }
             self.disk.rename(&place.trash_dir(), &place.dir()).map_err(disk)?;
@@ -192,7 +193,7 @@ impl<D: Disk> PartitionStorage<D> {
 
     pub(super) fn remove_reason(&self, place: &Place) -> Result<(), Keep> {
         let path = format!("{TRASH_DIR}/{}", place.reason_name());
-        if files::exists(&self.disk, &path).map_err(disk)? {
+        if exists(&self.disk, &path).map_err(disk)? {
             self.disk.unlink(&path).map_err(disk)?;
             self.disk.sync_dir(TRASH_DIR).map_err(disk)?;
         }

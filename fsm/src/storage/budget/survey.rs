@@ -1,13 +1,12 @@
-//! Measures a node's own files, and the volume that they are on.
+//! Measures a node's own files, and the volume that they are on. Partitions count as the files of another program.
 
 use super::UNLIMITED;
-use crate::storage::{STALE_PREFIX, STORE_DIR};
+use crate::storage::STALE_PREFIX;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::home::SET_ASIDE_PREFIX;
+use holdfast_log::layout::{self, Role};
 use std::io;
 
-/// The folders that the budget divides. Partitions count as the files of another program.
-const OWN_FOLDERS: [&str; 4] = ["log", "snap", STORE_DIR, "groups"];
 /// A set-aside folder has `groups/NUMBER/log/SEGMENT`. The limit also ends a loop of symbolic links.
 const DEPTH_MAX: usize = 4;
 /// A budget follows a measurement only if they differ by more than this fraction. The file system's own blocks, and
@@ -40,7 +39,7 @@ impl DiskSurvey {
         for name in disk.list("")? {
             if name.starts_with(SET_ASIDE_PREFIX) {
                 visit_files(disk, &name, DEPTH_MAX, &mut |_, bytes| survey.set_aside += bytes)?;
-            } else if OWN_FOLDERS.contains(&name.as_str()) {
+            } else if layout::has(&name, Role::Budgeted) {
                 visit_files(disk, &name, DEPTH_MAX, &mut |file, bytes| {
                     survey.own += bytes;
                     survey.stale += if file.starts_with(STALE_PREFIX) { bytes } else { 0 };

@@ -10,7 +10,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// The log, the snapshots and the store, relative to the root of a disk.
-const PRIVATE: [&str; 3] = ["log", "snap", "store"];
+#[doc(hidden)]
+pub const PRIVATE: [&str; 3] = ["store", "snap", "log"];
 /// The permission bits of group and others.
 const NOT_OWNER: u32 = 0o077;
 
@@ -43,10 +44,9 @@ impl super::RealDisk {
     /// Any I/O error.
     #[doc(hidden)]
     pub fn create_private(&self, path: &str) -> io::Result<RealFile> {
-        match self.unlink(path) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-            _ if self.memory.is_some() => return self.open(path, Mode::CreateNew),
-            _ => {}
+        crate::tree::remove_file(self, path)?;
+        if self.memory.is_some() {
+            return self.open(path, Mode::CreateNew);
         }
         let path = self.path(path)?;
         let file =

@@ -1,14 +1,14 @@
 //! The files of restores and recoveries. The metadata node uses the public items too.
 
-use super::INCOMPLETE;
 use crate::clock;
 use crate::error::HostError;
-use crate::rivals::{RESTORED, SOURCE};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotStore};
 use holdfast_consensus::{ClusterId, Membership};
 use holdfast_durable::internal::Backup;
+use holdfast_log::disk::tree::{exists, if_present, remove_tree};
 use holdfast_log::home::SET_ASIDE_PREFIX as FOLDER;
+use holdfast_log::layout::{self, EVIDENCE, IDENTITY, IMAGE, LOCK, RECOVERY, Role};
 use holdfast_log::restore::restored_index;
 use holdfast_log::{
     DataDir, Disk, HomeError, IdentityState, Overlay, RealDisk, RealFile, inspect, remedy,
@@ -17,30 +17,10 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The record of an unfinished recovery. No member starts while it exists.
-pub(super) const RECOVERY: &str = "recovery.json";
-/// The size limit for reading it.
+/// The size limit for reading the record of a recovery.
 pub(super) const RECORD_MAX: u64 = 1 << 20;
-/// The state that an unfinished recovery restores.
-pub const IMAGE: &str = "recovery.image";
-/// The nodes that a restored member is to add, until it has recorded that in its state.
-pub const EXPECTED_MEMBERS: &str = "expected-members.json";
 /// The changes to one file that a preview keeps in memory.
 const PREVIEW_BYTES: usize = 16 << 20;
-/// A member's files besides its identity. A new member can start once the last one is gone.
-const OLD_FILES: [&str; 10] =
-    ["formed", "held", "peers", "peers.new", "promise", SOURCE, "exported", "store", "snap", "log"];
-/// The rest of its Raft state: additional groups, its cluster's access policy, and the files of restores and recoveries.
-const OTHER_STATE: [&str; 8] = [
-    "groups",
-    EXPECTED_MEMBERS,
-    "access.json",
-    "import.incomplete",
-    INCOMPLETE,
-    RESTORED,
-    RECOVERY,
-    IMAGE,
-];
 
 /// A view of a locked directory whose changes never reach it.
 pub fn preview(disk: &RealDisk) -> io::Result<Overlay<RealDisk>> {
@@ -62,30 +42,35 @@ fn temporary_file(data_dir: &Path) -> io::Result<RealFile> {
     }
 }
 
-/// True if a member has used this directory. Names such as `log` and `snap` do not show that: `/var` has them too.
+/// True if a member has used this directory.
 pub fn is_data_dir(disk: &RealDisk) -> io::Result<bool> {
-    let files = [
-        "identity",
-        "formed",
-        "lock",
-        "log/newest",
-        "store/meta.redb",
-        "data/volume",
-        "import.incomplete",
-    ];
-    Ok(last_folder(disk)? > 0 || files.iter().any(|name| disk.inode(name).is_ok()))
+    Ok(last_folder(disk)? > 0 || EVIDENCE.iter().any(|name| disk.inode(name).is_ok()))
 }
 
-/// Those of a member's files and of `more` that exist, in the order in which they are moved. The identity is first,
-/// because the rest does not start without it.
-fn old_files<'a>(disk: &RealDisk, more: &[&'a str]) -> io::Result<Vec<&'a str>> {
-    let names = [&["identity"], more, &OLD_FILES].concat().into_iter();
+/// Those of the names that exist.
+fn existing<'a>(disk: &RealDisk, names: impl Iterator<Item = &'a str>) -> io::Result<Vec<&'a str>> {
     names.filter_map(|name| exists(disk, name).map(|it| it.then_some(name)).transpose()).collect()
 }
 
-/// The files and folders that [`set_aside`] would move.
+/// The files and folders that [`set_aside`] would move, in that order.
 pub fn raft_state(disk: &RealDisk) -> io::Result<Vec<&'static str>> {
-    old_files(disk, &OTHER_STATE)
+    existing(disk, layout::names(&[Role::Member, Role::Node]))
+}
+
+/// The files of group 0 in the order in which they are moved, with the directory of another group.
+pub(super) fn member_files<'a>(
+    disk: &RealDisk,
+    group: Option<&'a str>,
+) -> io::Result<Vec<&'a str>> {
+    let mut names = Vec::from_iter(layout::names(&[Role::Member]));
+    names.splice(1..1, group);
+    existing(disk, names.into_iter())
+}
+
+/// Removes the member of group 0 that an unfinished restore has created. The caller syncs the directory.
+pub fn remove_restored_member(disk: &RealDisk) -> io::Result<()> {
+    let mut names = layout::names(&[Role::Restored]).filter(|name| !layout::has(name, Role::Node));
+    names.try_for_each(|name| remove_tree(disk, name))
 }
 
 /// Returns the highest folder number, or zero. An operator may have removed older folders.
@@ -107,22 +92,21 @@ fn move_into(disk: &RealDisk, name: &str, aside: &str) -> io::Result<()> {
         disk.make_private_dir(&target)?;
         disk.sync_dir(aside)?;
     }
-    match disk.rename(name, &format!("{aside}/{name}")) {
-        Ok(()) => disk.sync_dir(&target).and_then(|()| disk.sync_dir(parent)),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(e) => Err(e),
+    match if_present(disk.rename(name, &format!("{aside}/{name}")))? {
+        Some(()) => disk.sync_dir(&target).and_then(|()| disk.sync_dir(parent)),
+        None => Ok(()),
     }
 }
 
-/// Moves the files of group 0, and `more`, into a numbered folder. Returns it, unless there were none.
-pub(super) fn move_old_files(disk: &RealDisk, more: &[&str]) -> io::Result<Option<String>> {
-    let (names, last) = (old_files(disk, more)?, last_folder(disk)?);
+/// Moves these files into a numbered folder. Returns it, unless there were none.
+pub(super) fn move_old_files(disk: &RealDisk, names: &[&str]) -> io::Result<Option<String>> {
+    let last = last_folder(disk)?;
     if names.is_empty() {
         // An interrupted call may not have synced its last move.
         return disk.sync_dir("").map(|()| None);
     }
     // An interrupted call is continued in its folder, so that a member's files stay together.
-    let mut is_new = last == 0 || names.contains(&"identity");
+    let mut is_new = last == 0 || names.contains(&IDENTITY);
     for name in names.iter().chain(&["log"]) {
         is_new |= exists(disk, &format!("{FOLDER}{last}/{name}"))?;
     }
@@ -137,10 +121,11 @@ pub(super) fn move_old_files(disk: &RealDisk, more: &[&str]) -> io::Result<Optio
 /// Returns the folder, or `None` if there was no state. After an interruption, call it again.
 pub fn set_aside(disk: &RealDisk) -> Result<Option<String>, HostError> {
     let (_lock, failed) = (lock(disk)?, failed(disk));
-    if !is_data_dir(disk).map_err(&failed)? && !raft_state(disk).map_err(&failed)?.is_empty() {
+    let names = raft_state(disk).map_err(&failed)?;
+    if !is_data_dir(disk).map_err(&failed)? && !names.is_empty() {
         return Err(rejected(disk, "holds no member; check the path"));
     }
-    move_old_files(disk, &OTHER_STATE).map_err(failed)
+    move_old_files(disk, &names).map_err(failed)
 }
 
 /// The newest folder with the state of a member. Others may be of a node that only waited for a cluster.
@@ -246,17 +231,9 @@ impl<F: SnapshotSink> io::Write for Chunks<F> {
     }
 }
 
-/// True if there is a file, folder or link at `path`.
-pub fn exists(disk: &RealDisk, path: &str) -> io::Result<bool> {
-    match disk.is_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        found => found.map(|_| true),
-    }
-}
-
 /// Locks the directory without writing. See [`RealDisk::exclusive`].
 pub fn lock(disk: &RealDisk) -> Result<(Box<dyn Send + Sync>, RealDisk), HostError> {
-    disk.exclusive("lock").map_err(|error| match error.kind() {
+    disk.exclusive(LOCK).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => {
             rejected(disk, "is in use by another process; stop its member first")
         }

@@ -17,16 +17,15 @@ pub use recover::{OpenOptions, last_entry, recover};
 use crate::clock;
 use crate::config::wrong;
 use crate::error::HostError;
-use files::{RECOVERY, exists, lock, seed};
+use files::{lock, remove_restored_member, seed};
 use holdfast_consensus::{ClusterId, Membership, Recovered};
 use holdfast_durable::internal::{Advised, Backup, Input};
+use holdfast_log::disk::tree::exists;
+use holdfast_log::layout::{INCOMPLETE, RECOVERY};
 use holdfast_log::startup::Directory;
 use holdfast_log::{DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole};
 use std::io;
 use std::path::PathBuf;
-
-/// Exists while the bootstrap node writes its snapshot. No peer knows of the cluster yet.
-const INCOMPLETE: &str = "restore.incomplete";
 
 /// A backup that is read only if the directory is empty.
 pub(crate) struct BackupFile {
@@ -80,15 +79,7 @@ impl HostDirectory {
 /// Removes the marker of a restore, and the member too unless it is complete.
 fn clean_up(disk: &RealDisk, is_formed: bool) -> io::Result<()> {
     if !is_formed {
-        if exists(disk, "identity")? {
-            disk.unlink("identity")?;
-        }
-        for directory in ["snap", "log"] {
-            for name in disk.list(directory)? {
-                disk.unlink(&format!("{directory}/{name}"))?;
-            }
-            disk.sync_dir(directory)?;
-        }
+        remove_restored_member(disk)?;
     }
     disk.sync_dir("")?;
     disk.unlink(INCOMPLETE)?;

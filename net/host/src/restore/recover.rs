@@ -1,17 +1,18 @@
 //! The steps of a [recovery](super::sequence) for an application.
 
 use super::export;
-use super::files::{IMAGE, RECORD_MAX, RECOVERY};
-use super::files::{exists, failed, lock, preview, rejected, seed};
+use super::files::{RECORD_MAX, failed, lock, preview, rejected, seed};
 use super::sequence::{self, Recovery};
 use crate::error::HostError;
-use crate::rivals::{RESTORED, Source};
+use crate::rivals::Source;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
 use holdfast_durable::internal::{
     Advised, Backup, BackupCall, Cursor, HAS_GROUPS, StoreSettings, check_log,
 };
 use holdfast_durable::replicated::Replicated;
+use holdfast_log::disk::tree::exists;
+use holdfast_log::layout::{IMAGE, RECOVERY, RESTORED};
 use holdfast_log::restore::catch_up;
 use holdfast_log::{DataDir, Disk, HomeOptions, Mode, RealDisk, inspect, whole};
 use std::error::Error;

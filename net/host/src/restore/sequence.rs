@@ -6,8 +6,9 @@
 //! 4. The image is restored under a new member id and recovery epoch.
 //! 5. The record is moved away.
 
-use super::files::{IMAGE, RECORD_MAX, RECOVERY, failed, lock, move_old_files};
+use super::files::{RECORD_MAX, failed, lock, member_files, move_old_files};
 use crate::error::HostError;
+use holdfast_log::layout::{IMAGE, RECOVERY};
 use holdfast_log::{HomeError, RealDisk, whole};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -62,7 +63,9 @@ pub fn run<R: Recovery>(disk: &RealDisk, mut steps: R) -> Result<R::Outcome, R::
         record
     };
     if let Some(image) = R::open(&disk, &record)? {
-        move_old_files(&disk, R::group(&record).as_deref().as_slice()).map_err(&failed)?;
+        let group = R::group(&record);
+        let old = member_files(&disk, group.as_deref());
+        old.and_then(|names| move_old_files(&disk, &names)).map_err(&failed)?;
         steps.restore(&disk, &record, image)?;
     }
     Ok(steps.finish(&disk, record).map_err(failed)?)

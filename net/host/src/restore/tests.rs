@@ -171,7 +171,7 @@ fn interrupted_recovery_loses_nothing_and_can_be_repeated() {
             recover::<List>(&real(disk), &offline(8), 80, 0).unwrap();
         }
         let source: crate::rivals::Source =
-            serde_json::from_slice(&disk.files()[crate::rivals::RESTORED]).unwrap();
+            serde_json::from_slice(&disk.files()[holdfast_log::layout::RESTORED]).unwrap();
         let (epoch, membership) = assert_restored(disk);
         assert_eq!((source.epoch, epoch), (1, if is_done { 70 } else { 80 }));
         assert_eq!(membership.names.len(), 1);

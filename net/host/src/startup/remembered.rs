@@ -18,6 +18,7 @@ use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::testimony::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
 use holdfast_env as env;
+use holdfast_log::disk::tree::remove_file;
 use holdfast_log::{Disk, DiskFile, Mode, RealDisk, whole};
 use std::fmt::Write as _;
 use std::io;
@@ -252,10 +253,7 @@ fn render(FileId { inode, born }: FileId, contents: &Contents) -> String {
 /// Replaces the file atomically.
 fn write(dir: &Path, contents: &Contents) -> io::Result<()> {
     let disk = env::open_disk(dir)?;
-    match disk.unlink(TEMP_FILE) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
+    remove_file(&disk, TEMP_FILE)?;
     let file = disk.open(TEMP_FILE, Mode::CreateNew)?;
     file.write_at(0, render(FileId::of(&disk, TEMP_FILE)?, contents).as_bytes())?;
     file.sync()?;

@@ -19,7 +19,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "access.json";
+const FILE: &str = holdfast_log::layout::ACCESS;
 /// The size limit for reading the file.
 const BYTES_MAX: u64 = 1 << 20;
 

@@ -11,19 +11,19 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::rivals::descendant;
 use holdfast_env as env;
 use holdfast_fsm::DiskSurvey;
-use holdfast_fsm::backup::{BackupError, Contents, IMPORT, Verifier};
+use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_host::internal::FrontEnd;
-use holdfast_host::restore::files::{EXPECTED_MEMBERS, is_data_dir, raft_state, set_aside};
-use holdfast_host::rivals::RESTORED;
+use holdfast_host::restore::files::{is_data_dir, raft_state, set_aside};
+use holdfast_log::disk::tree::remove_tree;
+use holdfast_log::layout::{
+    self, ACCESS, EXPECTED_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED, Role,
+};
 use holdfast_log::{Disk, IdentityState, RealDisk, inspect};
 use holdfast_partitions::plane::DATA_DIRS;
 use std::io::{self, Read};
 use std::path::Path;
 
 const READ_BYTES: usize = 64 << 10;
-/// Everything that an import creates besides its marker. A member that has run also has a store.
-pub(super) const CREATED: [&str; 8] =
-    ["identity", "identity.tmp", "formed", "log", "snap", "groups", RESTORED, EXPECTED_MEMBERS];
 
 /// Restores an image into `dir` as a new cluster, whose only member is `name`. Partition records stay in place.
 /// A directory that holds a member is [`RestoreError::Rejected`].
@@ -42,7 +42,7 @@ pub fn import_named(
     let failed = |e: io::Error| unusable(dir, &e);
     let disk = env::create_disk(dir).map_err(failed)?;
     owned(dir)?;
-    let (_lock, disk) = disk.exclusive("lock").map_err(|e| match e.kind() {
+    let (_lock, disk) = disk.exclusive(LOCK).map_err(|e| match e.kind() {
         io::ErrorKind::WouldBlock => occupied(dir, "a node or another import is running on it"),
         _ => failed(e),
     })?;
@@ -130,17 +130,16 @@ enum Occupant {
 impl Occupant {
     fn of(disk: &RealDisk) -> io::Result<Self> {
         let mut state = raft_state(disk)?;
-        state.retain(|name| *name != "access.json");
-        let is_imported = state.iter().all(|name| *name == IMPORT || CREATED.contains(name));
+        state.retain(|name| *name != ACCESS);
+        let is_imported =
+            state.iter().all(|name| *name == IMPORT || layout::has(name, Role::Restored));
         // An unreadable identity may be that of a member.
         let only_waited = matches!(inspect::identity(disk), Ok(Some(found)) if found.state == IdentityState::Empty)
-            && state
-                .iter()
-                .all(|name| ["identity", "log", "snap", "peers", "peers.new"].contains(name));
+            && state.iter().all(|name| layout::has(name, Role::Waiting));
         Ok(if is_imported && state.contains(&IMPORT) {
             Self::UnfinishedImport
         } else if is_imported
-            && ["identity", EXPECTED_MEMBERS, RESTORED].iter().all(|name| state.contains(name))
+            && [IDENTITY, EXPECTED_MEMBERS, RESTORED].iter().all(|name| state.contains(name))
         {
             Self::UnusedRestore
         } else if state.is_empty() || only_waited {
@@ -172,9 +171,9 @@ pub(super) fn clear_unless_member(disk: &RealDisk) -> Result<bool, RestoreError>
             Occupant::Member => return Ok(false),
             Occupant::UnfinishedImport => {}
             Occupant::Nobody | Occupant::UnusedRestore => {
-                ["peers", "peers.new", "access.json"]
-                    .iter()
-                    .try_for_each(|name| remove(disk, name))?;
+                layout::names(&[Role::Waiting])
+                    .filter(|name| !layout::has(name, Role::Restored))
+                    .try_for_each(|name| remove_tree(disk, name))?;
                 disk.sync_dir("")?;
                 disk.create_private(IMPORT).and_then(|_| disk.sync_dir(""))?;
             }
@@ -208,18 +207,6 @@ fn claim(disk: &RealDisk) -> Result<(), RestoreError> {
 
 /// Removes what an import has written.
 fn discard(disk: &RealDisk) -> io::Result<()> {
-    CREATED.iter().try_for_each(|name| remove(disk, name))?;
+    layout::names(&[Role::Restored]).try_for_each(|name| remove_tree(disk, name))?;
     disk.sync_dir("")
-}
-
-pub(super) fn remove(disk: &RealDisk, path: &str) -> io::Result<()> {
-    match disk.is_dir(path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(e) => Err(e),
-        Ok(false) => disk.unlink(path),
-        Ok(true) => {
-            disk.list(path)?.iter().try_for_each(|name| remove(disk, &format!("{path}/{name}")))?;
-            disk.sync_dir(path).and_then(|()| disk.remove_dir(path))
-        }
-    }
 }

@@ -20,7 +20,9 @@ use holdfast_fsm::backup::{self, BackupError, Contents, RestoredIdentity, Verifi
 use holdfast_fsm::header::Header;
 use holdfast_host::restore::files;
 use holdfast_host::{HostError, clock, rivals};
+use holdfast_log::disk::tree::{exists, if_present};
 use holdfast_log::home::group_dir;
+use holdfast_log::layout::{GROUPS, IDENTITY};
 use holdfast_log::{Disk, HomeError, HomeOptions, LogOptions, RealDisk};
 use space::{Redundant, remove_files};
 use std::io::{self, Read};
@@ -86,7 +88,7 @@ pub fn set_aside(dir: &Path) -> Result<Option<String>, RestoreError> {
 
 /// The files of a locked directory that need not be set aside.
 fn redundant_files(disk: &RealDisk) -> Vec<String> {
-    let find = || match files::exists(disk, "identity")? {
+    let find = || match exists(disk, IDENTITY)? {
         true => Redundant::of(disk, group_numbers(disk)?),
         false => Ok(Redundant::default()),
     };
@@ -107,7 +109,7 @@ fn set_aside_without(
 
 /// The metadata group, and the groups that have a folder.
 fn group_numbers(disk: &RealDisk) -> io::Result<Vec<u64>> {
-    let names = if files::exists(disk, "groups")? { disk.list("groups")? } else { Vec::new() };
+    let names = if_present(disk.list(GROUPS))?.unwrap_or_default();
     Ok(names.iter().filter_map(|name| name.parse().ok()).chain([0]).collect())
 }
 

@@ -1,6 +1,5 @@
 //! The steps of a [recovery](sequence) for the metadata and the streams.
 
-use super::import::{CREATED, remove};
 use super::offline::{self, State};
 use super::space::{Redundant, lacks_space, needed_to_run, remove_files, size_of_files};
 use super::{History, RestoreError, of_image, open_owned, random, restore_on};
@@ -9,12 +8,13 @@ use holdfast_consensus::LogId;
 use holdfast_consensus::traits::SnapshotSource;
 use holdfast_env as env;
 use holdfast_fsm::DiskSurvey;
-use holdfast_fsm::backup::{BackupError, Footprint, RECOVERY, Verifier};
+use holdfast_fsm::backup::{BackupError, Footprint, Verifier};
 use holdfast_host::clock;
-use holdfast_host::restore::files::{IMAGE, add_to_old_files, exists, last_set_aside};
+use holdfast_host::restore::files::{add_to_old_files, last_set_aside, remove_restored_member};
 use holdfast_host::restore::sequence::{self, Recovery};
-use holdfast_host::rivals::RESTORED;
+use holdfast_log::disk::tree::{exists, if_present, remove_file, remove_tree};
 use holdfast_log::home::group_dir;
+use holdfast_log::layout::{GROUPS, IMAGE, RECOVERY};
 use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufReader, Read};
@@ -136,7 +136,7 @@ impl Recovery for Steps<'_> {
 
     fn finish(self, disk: &RealDisk, record: RecoveryRecord) -> io::Result<Self::Outcome> {
         // The new member has the same state in its snapshots.
-        remove(disk, IMAGE)?;
+        remove_file(disk, IMAGE)?;
         disk.sync_dir("")?;
         Ok((record, add_to_old_files(disk, &[RECOVERY])?))
     }
@@ -155,11 +155,11 @@ fn discard_attempt(disk: &RealDisk, record: &RecoveryRecord) -> io::Result<()> {
     if !matches!(identity, Ok(Some(old)) if old.member.to_string() == record.old_member) {
         return Ok(());
     }
-    // Other groups stay in place, and so does the record of an earlier restore.
-    let own = CREATED.into_iter().filter(|name| !["groups", RESTORED].contains(name));
-    own.map(str::to_owned).chain(Steps::group(record)).try_for_each(|path| remove(disk, &path))?;
-    if exists(disk, "groups")? {
-        disk.sync_dir("groups")?;
+    remove_restored_member(disk)?;
+    // Other groups stay in place.
+    if let Some(group) = Steps::group(record) {
+        remove_tree(disk, &group)?;
+        if_present(disk.sync_dir(GROUPS))?;
     }
     disk.sync_dir("")
 }
@@ -169,10 +169,8 @@ pub fn other_groups(
     dir: &Path,
     streams: Option<&StreamsRecord>,
 ) -> Result<Option<String>, RestoreError> {
-    let mut names = match open_owned(dir)?.list("groups") {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        names => names.map_err(|e| undone(dir, &e))?,
-    };
+    let names = if_present(open_owned(dir)?.list(GROUPS)).map_err(|e| undone(dir, &e))?;
+    let mut names = names.unwrap_or_default();
     names.retain(|name| streams.is_none_or(|streams| *name != streams.group.to_string()));
     let warning = "each keeps its files and its old members, and needs a majority of them";
     Ok((!names.is_empty())
@@ -266,7 +264,7 @@ fn save_state(
     let mut states = Vec::from_iter(streams.into_iter().chain([state]));
     require_space(disk, &states, &redundant)?;
     remove_files(disk, &redundant.reserves)
-        .and_then(|()| remove(disk, IMAGE))
+        .and_then(|()| remove_file(disk, IMAGE))
         .map_err(|e| undone(dir, &e))?;
     let parts = states
         .iter_mut()

@@ -6,6 +6,8 @@
 use super::import::clear_unless_member;
 use super::{RestoreError, open_owned, unusable};
 use holdfast_host::restore::files;
+use holdfast_log::disk::tree::exists;
+use holdfast_log::layout::IDENTITY;
 use std::io;
 use std::path::Path;
 
@@ -18,7 +20,7 @@ pub fn undo(dir: &Path) -> Result<String, RestoreError> {
     let folder = files::last_member_set_aside(&disk).map_err(failed)?;
     let folder = folder.ok_or_else(|| rejected("has no state that was set aside"))?;
     // Files without an identity are those that an interrupted move has left.
-    if !clear_unless_member(&disk)? && files::exists(&disk, "identity").map_err(failed)? {
+    if !clear_unless_member(&disk)? && exists(&disk, IDENTITY).map_err(failed)? {
         return Err(rejected(&format!(
             "holds a member that is newer than {folder}. If the old cluster still has a quorum, replace this node there. \
              Otherwise `holdfast export --data-dir` reads such a folder; compare those of all nodes, and restore the newest"

@@ -1,0 +1,111 @@
+//! The files and folders at the top of a data directory, and how each is treated.
+//!
+//! Temporary files, whose names end in `.tmp` or `.new`, have a row only if something must move or remove them.
+
+use Role::{Budgeted, Member, Node, Private, Restored, Waiting};
+
+/// Locked by the process that uses the directory.
+pub const LOCK: &str = "lock";
+/// The member's id and cluster.
+pub const IDENTITY: &str = "identity";
+/// Exists once the member belongs to a cluster.
+pub const FORMED: &str = "formed";
+/// The folder with the directories of additional groups.
+pub const GROUPS: &str = "groups";
+/// The record of an unfinished recovery. No member starts while it exists.
+pub const RECOVERY: &str = "recovery.json";
+/// The state that an unfinished recovery restores.
+pub const IMAGE: &str = "recovery.image";
+/// Exists while a node's state is created from an image. No node starts while it exists.
+pub const IMPORT: &str = "import.incomplete";
+/// Exists while the bootstrap node of an application writes its backup as a snapshot.
+pub const INCOMPLETE: &str = "restore.incomplete";
+/// The history that a restored member comes from, until its first start.
+pub const RESTORED: &str = "restored.json";
+/// The name of that file afterwards.
+pub const SOURCE: &str = "source.json";
+/// The nodes that a restored member is to add, until it has recorded that in its state.
+pub const EXPECTED_MEMBERS: &str = "expected-members.json";
+/// The access policy of the cluster.
+pub const ACCESS: &str = "access.json";
+
+/// How a file is treated.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It belongs to the member of group 0. Both setting aside and a recovery move it.
+    Member,
+    /// It is other Raft state of the node. Setting aside moves it, and a recovery does not.
+    Node,
+    /// A restore creates it, before any member has run.
+    Restored,
+    /// A node that has only waited for a cluster may have it.
+    Waiting,
+    /// It is a folder of every group that only its owner may read.
+    Private,
+    /// It counts in the disk budget.
+    Budgeted,
+}
+
+/// Files are set aside in this order, and put back in reverse.
+///
+/// Invariant: the identity is first, because the rest does not start without it. The log is last, because a new member
+/// can start once it is gone.
+pub const FILES: &[(&str, &[Role])] = &[
+    (IDENTITY, &[Member, Restored, Waiting]),
+    (GROUPS, &[Node, Restored, Budgeted]),
+    (EXPECTED_MEMBERS, &[Node, Restored]),
+    (ACCESS, &[Node, Waiting]),
+    (IMPORT, &[Node]),
+    (INCOMPLETE, &[Node]),
+    (RESTORED, &[Node, Restored]),
+    (RECOVERY, &[Node]),
+    (IMAGE, &[Node]),
+    (FORMED, &[Member, Restored]),
+    ("held", &[Member]),
+    ("peers", &[Member, Waiting]),
+    ("peers.new", &[Member, Waiting]),
+    ("promise", &[Member]),
+    (SOURCE, &[Member]),
+    ("exported", &[Member]),
+    ("store", &[Member, Private, Budgeted]),
+    ("snap", &[Member, Restored, Waiting, Private, Budgeted]),
+    ("log", &[Member, Restored, Waiting, Private, Budgeted]),
+    ("identity.tmp", &[Restored]),
+    (LOCK, &[]),
+    ("data", &[]),
+    ("audit.jsonl", &[]),
+    ("refused.jsonl", &[]),
+];
+
+/// Any of these files shows that a member has used a directory. Folders such as `log` do not: `/var` has them too.
+pub const EVIDENCE: [&str; 7] =
+    [IDENTITY, FORMED, LOCK, IMPORT, "log/newest", "store/meta.redb", "data/volume"];
+
+/// The names that have any of these roles, in the order of [`FILES`].
+pub fn names(wanted: &[Role]) -> impl Iterator<Item = &'static str> {
+    FILES.iter().map(|(name, _)| *name).filter(|name| wanted.iter().any(|role| has(name, *role)))
+}
+
+/// True if the file has this role.
+#[must_use]
+pub fn has(name: &str, role: Role) -> bool {
+    FILES.iter().any(|(file, roles)| *file == name && roles.contains(&role))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_moves_first_and_log_last() {
+        let moved = Vec::from_iter(names(&[Member, Node]));
+        assert_eq!(moved.first(), Some(&IDENTITY));
+        assert_eq!(moved.last(), Some(&"log"));
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn disk_creates_the_private_folders() {
+        assert_eq!(Vec::from_iter(names(&[Private])), holdfast_disk::real::PRIVATE);
+    }
+}
