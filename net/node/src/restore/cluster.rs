@@ -4,13 +4,12 @@
 //! image, and adds the others once they run. Invariant: the restored state comes from one file, whatever the other
 //! members were given.
 
-use super::import::{clear_unless_member, import_into, take_rest};
-use super::space::{lacks_space, needed_to_run, size_of_files};
+use super::import::{Occupant, Origin, clear_unless_member, import_into, take_rest};
+use super::space::{Room, lacks_space};
 use super::{RestoreError, of_image, open_owned, redundant_files, set_aside_without, unusable};
 use crate::config::check_name;
 use holdfast_env as env;
-use holdfast_fsm::DiskSurvey;
-use holdfast_fsm::backup::{Contents, Footprint, Verifier};
+use holdfast_fsm::backup::{Contents, Verifier};
 use holdfast_host::restore::files;
 use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_log::{Disk, DiskFile, RealDisk, inspect, whole};
@@ -71,22 +70,24 @@ pub fn restore_member(
 
     env::create_disk(dir).map_err(failed)?;
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
-    clear_unless_member(&disk)?;
-    check_owner(&disk, name)?;
-    let redundant = redundant_files(&disk);
-    match missing_space(&disk, &redundant, footprint, &contents).map_err(failed)? {
-        0 => set_aside_without(&disk, &redundant)?,
-        missing => {
-            return Err(lacks_space(&disk, missing, "move the data directory to a larger disk"));
-        }
-    };
+    let occupant = Occupant::of_own_directory(&disk)?;
+    if matches!(occupant, Occupant::Member | Occupant::UnusedRestore) {
+        check_owner(&disk, name)?;
+    }
+    let redundant = (occupant == Occupant::Member).then(|| redundant_files(&disk));
+    let room = Room::of(&disk, redundant.as_deref()).map_err(failed)?;
+    if let missing @ 1.. = room.missing(footprint, &contents) {
+        return Err(lacks_space(&disk, missing, "move the data directory to a larger disk"));
+    }
+
+    if let Some(redundant) = redundant {
+        set_aside_without(&disk, &redundant)?;
+    }
     if name == first {
-        import_into(
-            (for_import, image_name),
-            &disk,
-            name,
-            Some(&Expected { members: others.to_vec() }),
-        )?;
+        let expected = Expected { members: others.to_vec() };
+        import_into((for_import, image_name), &disk, name, Origin::Restore(&expected))?;
+    } else {
+        clear_unless_member(&disk)?;
     }
     // An interrupted call may not have synced its last change.
     disk.sync_dir("").map_err(failed)?;
@@ -120,18 +121,4 @@ fn check_members<'a>(
             members.join(", ")
         ))
     })
-}
-
-/// The space that the node would lack after setting its state aside.
-fn missing_space(
-    disk: &RealDisk,
-    redundant: &[String],
-    footprint: Footprint,
-    contents: &Contents,
-) -> io::Result<u64> {
-    let freed = size_of_files(disk, redundant)?;
-    let set_aside = DiskSurvey::of(disk)?.own.saturating_sub(freed);
-    let free = disk.available().unwrap_or(u64::MAX).saturating_add(freed);
-    let groups = 1 + u64::from(contents.streams.is_some());
-    Ok(needed_to_run(footprint, groups, set_aside).saturating_sub(free))
 }

@@ -4,17 +4,16 @@
 //! write until after the last. No node starts while it is there, and the next import discards what a killed one left.
 //! Invariant: the marker is created only where no member has run, so no state of a member is ever removed.
 
-use super::space::{lacks_space, needed_to_run};
+use super::space::{Room, lacks_space};
 use super::{Expected, History, RestoreError, of_image, owned, random, restore_on, unusable};
 use crate::config::check_name;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::rivals::descendant;
 use holdfast_env as env;
-use holdfast_fsm::DiskSurvey;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_host::internal::FrontEnd;
-use holdfast_host::restore::files::{is_data_dir, raft_state, set_aside};
-use holdfast_log::disk::tree::remove_tree;
+use holdfast_host::restore::files::{is_data_dir, raft_state};
+use holdfast_log::disk::tree::{exists, remove_tree};
 use holdfast_log::layout::{
     self, ACCESS, EXPECTED_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED, Role,
 };
@@ -46,27 +45,39 @@ pub fn import_named(
         io::ErrorKind::WouldBlock => occupied(dir, "a node or another import is running on it"),
         _ => failed(e),
     })?;
-    import_into((image, image_name), &disk, name, None)
+    let room = Room::of(&disk, None).map_err(failed)?;
+    import_into((image, image_name), &disk, name, Origin::Import(room))
 }
 
-/// Imports into a locked directory. The member adds the `expected` nodes after its start.
+/// The command that imports.
+#[derive(Copy, Clone)]
+pub(super) enum Origin<'a> {
+    /// The image must fit in this room. The size of a piped image is known only at its end.
+    Import(Room),
+    /// It has checked the space. The member adds the expected nodes after its start.
+    Restore(&'a Expected),
+}
+
+/// Imports into a locked directory.
 pub(super) fn import_into(
     image: (&mut dyn Read, &str),
     disk: &RealDisk,
     name: &str,
-    expected: Option<&Expected>,
+    origin: Origin<'_>,
 ) -> Result<(Contents, ClusterId), RestoreError> {
     let failed = |e: io::Error| unusable(disk.root(), &e);
     let fresh = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
     let new = History { cluster: Some(fresh), epoch: random()? };
-    claim(disk)?;
-    let contents = restore_if_it_fits(image, disk, name, new).map_err(|error| {
+    claim(disk, origin)?;
+    let contents = restore_if_it_fits(image, disk, name, new, origin).map_err(|error| {
         error.map(|why| match discard(disk).and_then(|()| release(disk)) {
             Ok(()) => format!("{why}; nothing was imported"),
             Err(e) => format!("{why}; cleaning up failed too ({e}); run the import again"),
         })
     })?;
-    expected.map_or(Ok(()), |expected| expected.write(disk)).map_err(failed)?;
+    if let Origin::Restore(expected) = origin {
+        expected.write(disk).map_err(failed)?;
+    }
     release(disk).map_err(failed)?;
     let cluster = descendant(contents.metadata.cluster, fresh);
     Ok((contents, cluster))
@@ -77,15 +88,14 @@ fn release(disk: &RealDisk) -> io::Result<()> {
     disk.unlink(IMPORT).and_then(|()| disk.sync_dir(""))
 }
 
-/// Fails unless the node will also have the space to build its store. The size of a piped image is known only at its end.
+/// Fails unless the node will also have the space to build its store.
 fn restore_if_it_fits(
     (image, image_name): (&mut dyn Read, &str),
     disk: &RealDisk,
     name: &str,
     new: History,
+    origin: Origin<'_>,
 ) -> Result<Contents, RestoreError> {
-    let free = disk.available().unwrap_or(u64::MAX);
-    let survey = DiskSurvey::of(disk).map_err(|e| unusable(disk.root(), &e))?;
     let mut verifier = Verifier::default();
     let written = restore_on(&mut verifier, image, disk, name, new);
     let invalid = |error| of_image(image_name, error);
@@ -95,11 +105,12 @@ fn restore_if_it_fits(
     take_rest(&mut verifier, image).map_err(invalid)?;
     let footprint = verifier.footprint();
     let contents = verifier.finish().map_err(invalid)?;
-    let groups = 1 + u64::from(contents.streams.is_some());
-    match needed_to_run(footprint, groups, survey.set_aside).saturating_sub(free) {
-        0 => Ok(written.map(|()| contents)?),
-        missing => Err(lacks_space(disk, missing, "import into another directory with --data-dir")),
+    if let Origin::Import(room) = origin
+        && let missing @ 1.. = room.missing(footprint, &contents)
+    {
+        return Err(lacks_space(disk, missing, "import into another directory with --data-dir"));
     }
+    Ok(written.map(|()| contents)?)
 }
 
 pub(super) fn take_rest(verifier: &mut Verifier, image: &mut dyn Read) -> Result<(), BackupError> {
@@ -118,7 +129,7 @@ fn occupied(dir: &Path, why: &str) -> RestoreError {
 
 /// Whose Raft state a directory holds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum Occupant {
+pub(super) enum Occupant {
     /// There is none, or only that of a node which has waited for a cluster.
     Nobody,
     UnfinishedImport,
@@ -128,6 +139,19 @@ enum Occupant {
 }
 
 impl Occupant {
+    /// Fails if the directory belongs to another program.
+    pub(super) fn of_own_directory(disk: &RealDisk) -> Result<Self, RestoreError> {
+        let failed = |e: io::Error| unusable(disk.root(), &e);
+        let is_foreign =
+            |name: &String| name != "lost+found" && !DATA_DIRS.contains(&name.as_str());
+        if !is_data_dir(disk).map_err(failed)?
+            && let Some(name) = disk.list("").map_err(failed)?.into_iter().find(is_foreign)
+        {
+            return Err(occupied(disk.root(), &format!("it contains `{name}`; check the path")));
+        }
+        Self::of(disk).map_err(failed)
+    }
+
     fn of(disk: &RealDisk) -> io::Result<Self> {
         let mut state = raft_state(disk)?;
         state.retain(|name| *name != ACCESS);
@@ -150,59 +174,40 @@ impl Occupant {
     }
 }
 
-/// Fails if the directory belongs to another program.
-fn reject_foreign(disk: &RealDisk) -> Result<(), RestoreError> {
-    let (dir, failed) = (disk.root(), |e: io::Error| unusable(disk.root(), &e));
-    let is_foreign = |name: &String| name != "lost+found" && !DATA_DIRS.contains(&name.as_str());
-    if !is_data_dir(disk).map_err(failed)?
-        && let Some(name) = disk.list("").map_err(failed)?.into_iter().find(is_foreign)
-    {
-        return Err(occupied(dir, &format!("it contains `{name}`; check the path")));
-    }
-    Ok(())
-}
-
 /// Removes Raft state that no member has used, so that it is never taken for a state that was set aside. Returns false
 /// if the directory has the files of a member.
 pub(super) fn clear_unless_member(disk: &RealDisk) -> Result<bool, RestoreError> {
-    reject_foreign(disk)?;
-    let clear = || {
-        match Occupant::of(disk)? {
-            Occupant::Member => return Ok(false),
-            Occupant::UnfinishedImport => {}
-            Occupant::Nobody | Occupant::UnusedRestore => {
-                layout::names(&[Role::Waiting])
-                    .filter(|name| !layout::has(name, Role::Restored))
-                    .try_for_each(|name| remove_tree(disk, name))?;
-                disk.sync_dir("")?;
-                disk.create_private(IMPORT).and_then(|_| disk.sync_dir(""))?;
-            }
-        }
-        discard(disk).and_then(|()| release(disk)).map(|()| true)
-    };
-    clear().map_err(|error| unusable(disk.root(), &error))
+    if Occupant::of_own_directory(disk)? == Occupant::Member {
+        return Ok(false);
+    }
+    clear(disk).and_then(|()| release(disk)).map_err(|error| unusable(disk.root(), &error))?;
+    Ok(true)
 }
 
-/// Leaves the marker and no Raft state, unless the directory belongs to a member or to another program.
-fn claim(disk: &RealDisk) -> Result<(), RestoreError> {
-    reject_foreign(disk)?;
-    let dir = disk.root();
-    let failed = |error: io::Error| unusable(dir, &error);
-    let occupant = Occupant::of(disk).map_err(failed)?;
-    if occupant == Occupant::UnfinishedImport {
-        return discard(disk).map_err(failed);
+/// Clears the directory, unless it belongs to a member or to another program.
+fn claim(disk: &RealDisk, origin: Origin<'_>) -> Result<(), RestoreError> {
+    match (Occupant::of_own_directory(disk)?, origin) {
+        (Occupant::Member, _) | (Occupant::UnusedRestore, Origin::Import(_)) => {
+            let remedy = FrontEnd::Executable.set_aside();
+            let why = "it holds a member, which may be newer than the image";
+            Err(occupied(disk.root(), &format!("{why}. To import anyway, first {remedy}")))
+        }
+        _ => clear(disk).map_err(|error| unusable(disk.root(), &error)),
     }
-    if occupant != Occupant::Nobody {
-        let remedy = FrontEnd::Executable.set_aside();
-        return Err(occupied(
-            dir,
-            &format!(
-                "it holds a member, which may be newer than the image. To import anyway, first {remedy}"
-            ),
-        ));
+}
+
+/// Leaves the marker and no Raft state. No member may have run in the directory.
+fn clear(disk: &RealDisk) -> io::Result<()> {
+    // Beside the marker, these files would be taken for those of a member.
+    layout::names(&[Role::Waiting])
+        .filter(|name| !layout::has(name, Role::Restored))
+        .try_for_each(|name| remove_tree(disk, name))?;
+    disk.sync_dir("")?;
+    if !exists(disk, IMPORT)? {
+        disk.create_private(IMPORT)?;
     }
-    set_aside(disk)?;
-    disk.create_private(IMPORT).and_then(|_| disk.sync_dir("")).map_err(failed)
+    disk.sync_dir("")?;
+    discard(disk)
 }
 
 /// Removes what an import has written.

@@ -3,7 +3,7 @@
 use super::RestoreError;
 use holdfast_env as env;
 use holdfast_fsm::DiskSurvey;
-use holdfast_fsm::backup::{Footprint, RedundantFiles};
+use holdfast_fsm::backup::{Contents, Footprint, RedundantFiles};
 use holdfast_host::restore::files::preview;
 use holdfast_log::home::group_dir;
 use holdfast_log::{Disk, DiskFile, LogOptions, Mode, RealDisk};
@@ -55,6 +55,34 @@ pub(super) fn remove_files(disk: &RealDisk, paths: &[String]) -> io::Result<()> 
         disk.sync_dir(folder)?;
     }
     Ok(())
+}
+
+/// The space of a directory as it will be once its old state is cleared or set aside.
+///
+/// It is measured before the first change, because some file systems report removed files as free only later.
+#[derive(Copy, Clone)]
+pub(super) struct Room {
+    free: u64,
+    set_aside: u64,
+}
+
+impl Room {
+    /// `redundant` has the files of a member that are not set aside. Without a member, no file is.
+    pub(super) fn of(disk: &RealDisk, redundant: Option<&[String]>) -> io::Result<Self> {
+        let survey = DiskSurvey::of(disk)?;
+        let freed = match redundant {
+            Some(files) => size_of_files(disk, files)?,
+            None => survey.own - survey.set_aside,
+        };
+        let free = survey.available.unwrap_or(u64::MAX).saturating_add(freed);
+        Ok(Self { free, set_aside: survey.own.saturating_sub(freed) })
+    }
+
+    /// The space that a member with the state of an image would lack.
+    pub(super) fn missing(self, footprint: Footprint, contents: &Contents) -> u64 {
+        let groups = 1 + u64::from(contents.streams.is_some());
+        needed_to_run(footprint, groups, self.set_aside).saturating_sub(self.free)
+    }
 }
 
 /// The free space that a member with this state needs, in order to start and accept writes. A state that is `set_aside`
