@@ -142,6 +142,13 @@ impl Builder {
         blocking(move || write_to(&path, write)).await.map(drop)
     }
 
+    /// Lets [`Builder::last_entry`] and [`Builder::recover`] use a member that is fenced, has corrupt entries in its
+    /// log, or was removed. Its state then ends before the first entry that cannot be read, and **may lack acknowledged
+    /// commands that another member or a backup has.** Compare those first. It has no effect on a start.
+    pub fn accept_loss(self, accept_loss: bool) -> Self {
+        Self { accept_loss, ..self }
+    }
+
     /// Returns the last entry of this stopped member, without changing its directory. Compare the survivors of a cluster
     /// before you [recover](Builder::recover) one. For a [`Store`](crate::Store), both need room for a temporary copy of
     /// the database.
@@ -150,8 +157,9 @@ impl Builder {
     /// As [`Builder::recover`].
     pub async fn last_entry<A: Replicated>(&self) -> Result<LogPosition, Error> {
         let builder = self.inner.clone();
+        let accept_loss = self.accept_loss;
         let read = move || {
-            let (disk, options) = builder.directory()?;
+            let (disk, options) = builder.directory(accept_loss)?;
             restore::last_entry::<A>(&disk, &options)
         };
         blocking(move || read().map_err(|error| Error::of_advised(&error))).await
@@ -170,13 +178,14 @@ impl Builder {
     #[doc = example!("recover")]
     ///
     /// # Errors
-    /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, corrupt
-    /// or removed, has lost votes or entries, or was stopped because a majority had another state. The same applies if its
-    /// cluster has additional Raft groups.
+    /// [`ErrorKind::Storage`] if the disk fails. Also, with the directory unchanged, if the member is running, its
+    /// state cannot be opened, it was stopped because a majority had another state, or its cluster has additional Raft
+    /// groups. Without [`Builder::accept_loss`], the same applies if it is fenced, has corrupt entries or was removed.
     pub async fn recover<A: Replicated>(&self) -> Result<LogPosition, Error> {
         let builder = self.inner.clone();
+        let accept_loss = self.accept_loss;
         let recover = move || {
-            let (disk, options) = builder.directory()?;
+            let (disk, options) = builder.directory(accept_loss)?;
             let epoch = clock::random_u64().map_err(HostError::Random)?;
             restore::recover::<A>(&disk, &options, epoch, clock::wall_millis())
         };
@@ -197,7 +206,7 @@ impl Builder {
     pub async fn set_aside(&self) -> Result<Option<PathBuf>, Error> {
         let builder = self.inner.clone();
         let moved = env::blocking(move || {
-            let (disk, _) = builder.directory()?;
+            let (disk, _) = builder.directory(false)?;
             Ok(restore::files::set_aside(&disk)?.map(|folder| disk.root().join(folder)))
         });
         let moved = moved.await.map_err(|why| Error::new(ErrorKind::Stopped, why))?;

@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 pub struct Builder {
     pub(crate) inner: holdfast_host::Builder,
     pub(crate) timeout: Duration,
+    pub(crate) accept_loss: bool,
     /// An invalid setting, which `start` reports.
     pub(crate) invalid: Option<Error>,
 }
@@ -30,7 +31,7 @@ impl Builder {
         let inner = holdfast_host::Builder::new(name, data_dir)
             .front_end(FrontEnd::Crate)
             .compare_states(Duration::from_secs(10));
-        Self { inner, timeout: Duration::from_secs(10), invalid: None }
+        Self { inner, timeout: Duration::from_secs(10), accept_loss: false, invalid: None }
     }
 
     /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every member the same list, in the same order. To join, list

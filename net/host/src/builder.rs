@@ -112,12 +112,12 @@ impl Builder {
 
     /// The existing data directory, for offline work.
     #[doc(hidden)]
-    pub fn directory(&self) -> Result<(RealDisk, OpenOptions), HostError> {
+    pub fn directory(&self, accept_loss: bool) -> Result<(RealDisk, OpenOptions), HostError> {
         let dir = self.data_dir.display().to_string();
         let disk = holdfast_env::open_disk(&self.data_dir)
             .map_err(|error| HostError::Disk { dir, error })?;
         let home = home_options(&self.name, self.segment_bytes).map_err(HostError::Random)?;
-        Ok((disk, OpenOptions { home, store: self.store_settings.clone() }))
+        Ok((disk, OpenOptions { home, store: self.store_settings.clone(), accept_loss }))
     }
 
     /// A secret that peers must prove to know. It does not encrypt their traffic.

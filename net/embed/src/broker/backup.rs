@@ -79,19 +79,27 @@ impl Builder {
         .await
     }
 
+    /// Lets [`Builder::last_entry`] and [`Builder::recover`] use a member that is fenced, has corrupt entries, was
+    /// removed or has lost its streams. **It may lack acknowledged changes that another member or a backup has.**
+    pub fn accept_loss(mut self, accept_loss: bool) -> Self {
+        self.accept_loss = accept_loss;
+        self
+    }
+
     /// Returns the last entry of the metadata, without changing the directory.
     pub async fn last_entry(&self) -> Result<LogPosition, Error> {
         let (_, dir) = self.home()?;
-        blocking(move || offline::state(&dir, 0, false, false).map(|it| LogPosition::of(it.last)))
-            .await
+        let accept_loss = self.accept_loss;
+        let read = move || offline::state(&dir, 0, accept_loss, false);
+        blocking(move || read().map(|state| LogPosition::of(state.last))).await
     }
 
     /// Makes this member the only voter, after a majority was permanently lost. **Changes that it had not received are
     /// lost**, so choose the survivor with the greatest [last entry](Builder::last_entry). The others join it after
-    /// [`Builder::set_aside`]. A fenced or corrupt member needs `holdfast recover --accept-loss` instead.
+    /// [`Builder::set_aside`]. A fenced or corrupt member needs [`Builder::accept_loss`].
     pub async fn recover(&self) -> Result<(), Error> {
-        let ((_, dir), consent) =
-            (self.home()?, Consent { others_are_lost: true, accept_loss: false });
+        let (_, dir) = self.home()?;
+        let consent = Consent { others_are_lost: true, accept_loss: self.accept_loss };
         blocking(move || recover(&dir, consent, &mut |_, _| {}).map(drop)).await
     }
 }

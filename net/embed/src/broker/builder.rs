@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 pub struct Builder {
     file: File,
     token: Option<Result<Token, Error>>,
+    pub(super) accept_loss: bool,
 }
 
 impl Builder {
@@ -22,7 +23,7 @@ impl Builder {
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         let mut file = File::default();
         (file.settings.name, file.settings.data_dir) = (Some(name.into()), Some(data_dir.into()));
-        Self { file, token: None }
+        Self { file, token: None, accept_loss: false }
     }
 
     /// A node with the settings in a configuration file of `holdfast serve`. Use it for the settings that have no method
@@ -33,7 +34,11 @@ impl Builder {
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Error> {
         let without_flag =
             |why: ConfigError| invalid(why.to_string().trim_start_matches("--config: "));
-        Ok(Self { file: File::read(path.as_ref()).map_err(without_flag)?, token: None })
+        Ok(Self {
+            file: File::read(path.as_ref()).map_err(without_flag)?,
+            token: None,
+            accept_loss: false,
+        })
     }
 
     /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every node the same list, in the same order.

@@ -14,7 +14,7 @@ use holdfast_durable::replicated::Replicated;
 use holdfast_log::disk::tree::exists;
 use holdfast_log::layout::{IMAGE, RECOVERY, RESTORED};
 use holdfast_log::restore::catch_up;
-use holdfast_log::{DataDir, Disk, HomeOptions, Mode, RealDisk, inspect, whole};
+use holdfast_log::{DataDir, Disk, HomeOptions, IdentityState, Mode, RealDisk, inspect, whole};
 use std::error::Error;
 use std::io;
 use std::marker::PhantomData;
@@ -28,6 +28,8 @@ pub struct OpenOptions {
     pub home: HomeOptions,
     /// For its database, if it has one.
     pub store: StoreSettings,
+    /// Overrides the [risks](sequence::risk) of a recovery.
+    pub accept_loss: bool,
 }
 
 /// Returns the state after every entry of the log. Any of them may have been acknowledged, and no quorum is left to ask.
@@ -37,7 +39,8 @@ fn last_state<A: Replicated>(
     disk: &RealDisk,
     options: &OpenOptions,
 ) -> Result<(A::Preview, Source), Advised<HostError>> {
-    if inspect::identity(disk).map_err(HostError::from)?.is_none() {
+    let identity = inspect::identity(disk).map_err(HostError::from)?;
+    if identity.is_none_or(|it| it.state == IdentityState::Empty) {
         return Err(
             rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")).into()
         );
@@ -48,30 +51,43 @@ fn last_state<A: Replicated>(
     let mut advice = None;
     let apply_log = || -> Result<_, Box<dyn Error>> {
         let recovered = log.recovered();
-        if let Some(why) = &recovered.held {
-            return Err(format!("its member is fenced: {why}").into());
-        }
         let mut state = A::open_preview(disk, overlay, &options.store)
             .inspect_err(|error| advice = error.advice)?;
-        recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
+        // The verified part of a fenced log may end anywhere, so it cannot be compared with the state.
+        if recovered.held.is_none() {
+            recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
+        }
         check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
-        if let Some((from, _)) = catch_up::<Box<dyn Error>>(&log, &mut state)? {
-            return Err(format!("entry {from} of its log is corrupt").into());
+        let corrupt = catch_up::<Box<dyn Error>>(&log, &mut state)?;
+        if state.applied().last == LogId::default() {
+            return Err("it has no intact entry".into());
         }
-        if !state.view().membership().names.contains_key(&identity.member) {
-            return Err(
-                "its log does not list it as a member, so others may have continued without it"
-                    .into(),
-            );
-        }
-        Ok(state)
+        let membership = state.view().membership();
+        Ok((
+            state,
+            sequence::risk(identity.member, &membership, corrupt, recovered.held.as_deref()),
+        ))
     };
-    let state = apply_log().map_err(|why| Advised {
+    let (state, risk) = apply_log().map_err(|why| Advised {
         error: rejected(disk, format!("cannot be recovered ({why}); {USE_ANOTHER}")),
         advice,
     })?;
     if state.view().group_changes() > 0 {
         return Err(rejected(disk, HAS_GROUPS).into());
+    }
+    match risk {
+        Some(risk) if !options.accept_loss => {
+            let last = state.applied().last;
+            let why = format!(
+                "holds the state through {last}, but {risk}. Another member may have more; {USE_ANOTHER}. \
+                 `Builder::accept_loss` uses this one anyway"
+            );
+            return Err(rejected(disk, why).into());
+        }
+        Some(risk) => {
+            tracing::warn!("accepting a possible loss in {}: {risk}", disk.root().display())
+        }
+        None => {}
     }
     Ok((state, Source { cluster: identity.cluster, epoch: identity.epoch }))
 }

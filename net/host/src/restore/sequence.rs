@@ -8,6 +8,7 @@
 
 use super::files::{RECORD_MAX, failed, lock, member_files, move_old_files};
 use crate::error::HostError;
+use holdfast_consensus::{Index, MemberId, Membership};
 use holdfast_log::layout::{IMAGE, RECOVERY};
 use holdfast_log::{HomeError, RealDisk, whole};
 use serde::Serialize;
@@ -41,6 +42,25 @@ pub trait Recovery {
     ) -> Result<(), Self::Error>;
     /// Moves the record away.
     fn finish(self, disk: &RealDisk, record: Self::Record) -> std::io::Result<Self::Outcome>;
+}
+
+/// Why recovering a member may lose acknowledged writes that another one has. Only the operator can accept that.
+///
+/// `corrupt` is the range of entries that could not be applied.
+#[must_use]
+pub fn risk(
+    member: MemberId,
+    membership: &Membership,
+    corrupt: Option<(Index, Index)>,
+    fenced: Option<&str>,
+) -> Option<String> {
+    let corrupt = corrupt.map(|(from, to)| format!("entries {from} to {to} are corrupt"));
+    let fenced = fenced.map(|why| format!("it is fenced: {why}"));
+    let unlisted = (!membership.names.contains_key(&member)).then(|| {
+        "its log does not list it as a member, so others may have continued without it".to_owned()
+    });
+    let risks = Vec::from_iter([unlisted, corrupt, fenced].into_iter().flatten());
+    (!risks.is_empty()).then(|| risks.join(", and "))
 }
 
 /// Recovers a stopped member, or completes an interrupted recovery.

@@ -34,7 +34,7 @@ fn real(disk: &MemDisk) -> RealDisk {
 }
 
 fn offline(member: u64) -> super::OpenOptions {
-    super::OpenOptions { home: options(member), store: Default::default() }
+    super::OpenOptions { home: options(member), store: Default::default(), accept_loss: false }
 }
 
 fn options(member: u64) -> HomeOptions {

@@ -183,16 +183,8 @@ pub fn undone(dir: &Path, error: &dyn std::fmt::Display) -> RestoreError {
     RestoreError::Environment(format!("{}: {error}; {again}", dir.display()))
 }
 
-/// Why recovering from this state may lose acknowledged writes that another member has.
 fn risk(state: &State) -> Option<String> {
-    if !state.membership.names.contains_key(&state.identity.member) {
-        return Some(
-            "its log does not list it as a member, so others may have continued without it"
-                .to_owned(),
-        );
-    }
-    let corrupt = state.lost.map(|(from, to)| format!("entries {from} to {to} are corrupt"));
-    corrupt.or_else(|| state.held.as_ref().map(|why| format!("it is fenced: {why}")))
+    sequence::risk(state.identity.member, &state.membership, state.lost, state.held.as_deref())
 }
 
 /// Fails unless the operator has confirmed the recovery, and accepted each loss.
