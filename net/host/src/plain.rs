@@ -12,8 +12,8 @@ use crate::startup::Startup;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{LogId, Micros};
 use holdfast_durable::internal::{Advice, Advised};
-use holdfast_log::RealDisk;
 use holdfast_log::startup::{Directory, open_replica};
+use holdfast_log::{IdentityState, RealDisk};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -60,21 +60,23 @@ pub(crate) async fn start<M: StateMachine>(
     let admin = Admin::install(&host);
     let running = startup.spawn(async move |mut startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
-        let mut home = HostDirectory::open(&startup.disk, &options)?;
         let host = Arc::clone(&startup.host);
+        let unopened = |error: Advised<String>| host.fail(error.map(HostError::Machine));
+        let (mut home, machine) = HostDirectory::open(&startup.disk, &options, |identity| {
+            let machine = open(&startup.disk).map_err(unopened)?;
+            // Invariant: a new member starts from the empty state, like every other replica of its cluster.
+            if identity.state == IdentityState::Empty && machine.applied().last != LogId::default() {
+                return Err(HostError::Machine(
+                    "it has applied entries, but the directory has no log for them; restore the whole directory, or \
+                     start a new member in another one"
+                        .to_owned(),
+                ));
+            }
+            Ok(machine)
+        })?;
         if let Some(file) = application.backup.take().filter(|_| !home.is_formed()) {
             let backup = file.read().map_err(|error| host.fail(error))?;
             startup.backup = Some(home.backup.insert(backup).label.clone());
-        }
-        let unopened = |error: Advised<String>| host.fail(error.map(HostError::Machine));
-        let machine = open(&startup.disk).map_err(unopened)?;
-        // Invariant: a new member starts from the empty state, like every other replica of its cluster.
-        if !home.is_formed() && machine.applied().last != LogId::default() {
-            return Err(HostError::Machine(
-                "it has applied entries, but the directory has no log for them; restore the whole directory, or \
-                 start a new member in another one"
-                    .to_owned(),
-            ));
         }
         prepare(&startup.host, &machine.view(), home.home.log(), &startup.disk).map_err(unopened)?;
         if send_view.send(machine.view()).is_err() {

@@ -23,7 +23,9 @@ use holdfast_durable::internal::{Advised, Backup, Input};
 use holdfast_log::disk::tree::exists;
 use holdfast_log::layout::{INCOMPLETE, RECOVERY};
 use holdfast_log::startup::Directory;
-use holdfast_log::{DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole};
+use holdfast_log::{
+    Admit, DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole,
+};
 use std::io;
 use std::path::PathBuf;
 
@@ -53,7 +55,13 @@ pub(crate) struct HostDirectory {
 
 impl HostDirectory {
     /// Opens the directory, after undoing an interrupted restore. An interrupted recovery is an error.
-    pub(crate) fn open(disk: &RealDisk, options: &HomeOptions) -> Result<Self, HostError> {
+    ///
+    /// `open_state` runs under the lock, before the log is opened for writing. So its failure leaves the log unchanged.
+    pub(crate) fn open<M>(
+        disk: &RealDisk,
+        options: &HomeOptions,
+        open_state: impl FnOnce(&Identity) -> Result<M, HostError>,
+    ) -> Result<(Self, M), HostError> {
         let failed = files::failed(disk);
         if exists(disk, INCOMPLETE).map_err(&failed)? {
             let _lock = lock(disk)?;
@@ -61,18 +69,48 @@ impl HostDirectory {
                 inspect::identity(disk)?.is_some_and(|it| it.state == IdentityState::Formed);
             clean_up(disk, is_formed).map_err(&failed)?;
         }
-        let reject_recovery = || match exists(disk, RECOVERY).map_err(&failed)? {
-            true => Err(files::rejected(
-                disk,
-                "has an unfinished recovery; call `Builder::recover` again",
-            )),
-            false => Ok(()),
+        let mut checks = Checks { open_state: Some(open_state), found: None };
+        let home = DataDir::open_if(disk.clone(), options, Some(&mut checks));
+        let state = checks.found.transpose()?;
+        let directory = Self { home: home?, backup: None, disk: disk.clone() };
+        Ok((directory, state.expect("a directory opens only after its checks")))
+    }
+}
+
+/// The checks of an embedded host's directory. They keep their typed result.
+struct Checks<F, M> {
+    open_state: Option<F>,
+    found: Option<Result<M, HostError>>,
+}
+
+impl<F: FnOnce(&Identity) -> Result<M, HostError>, M> Admit<RealDisk> for Checks<F, M> {
+    fn files(&mut self, disk: &RealDisk) -> Result<(), String> {
+        let unfinished = "has an unfinished recovery; call `Builder::recover` again";
+        self.found = match exists(disk, RECOVERY) {
+            Ok(false) => None,
+            Ok(true) => Some(Err(files::rejected(disk, unfinished))),
+            Err(error) => Some(Err(files::failed(disk)(error))),
         };
-        reject_recovery()?;
-        let home = DataDir::open(disk.clone(), options)?;
-        // A recovery may have started before the lock was taken.
-        reject_recovery()?;
-        Ok(Self { home, backup: None, disk: disk.clone() })
+        self.verdict()
+    }
+
+    fn member(&mut self, _: &RealDisk, identity: &Identity) -> Result<(), String> {
+        self.found = self.open_state.take().map(|open| open(identity));
+        self.verdict()
+    }
+
+    /// The replica compares the log with the state.
+    fn log(&mut self, _: &RealDisk, _: &Identity, _: &Recovered) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl<F, M> Checks<F, M> {
+    fn verdict(&self) -> Result<(), String> {
+        match &self.found {
+            Some(Err(error)) => Err(error.to_string()),
+            _ => Ok(()),
+        }
     }
 }
 

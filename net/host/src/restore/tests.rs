@@ -33,6 +33,10 @@ fn real(disk: &MemDisk) -> RealDisk {
     RealDisk::simulated("data", disk.clone())
 }
 
+fn open(disk: &RealDisk, options: &HomeOptions) -> Result<HostDirectory, HostError> {
+    HostDirectory::open(disk, options, |_| Ok(())).map(|(directory, ())| directory)
+}
+
 fn offline(member: u64) -> super::OpenOptions {
     super::OpenOptions { home: options(member), store: Default::default(), accept_loss: false }
 }
@@ -103,7 +107,7 @@ fn crash_everywhere(
 /// Checks that the member starts with the words after a power loss. Returns its epoch and configuration.
 fn assert_restored(disk: &MemDisk) -> (u64, Membership) {
     let disk = real(&disk.crash(&mut LoseAll));
-    let (_, identity, log) = HostDirectory::open(&disk, &options(99)).unwrap().home.into_parts();
+    let (_, identity, log) = open(&disk, &options(99)).unwrap().home.into_parts();
     let (recovered, mut machine) = (log.recovered(), Durable::<List, _>::open(disk).unwrap());
     install_snapshot(&log, &recovered.snapshot.unwrap(), &mut machine).unwrap();
     assert_eq!(machine.view().read(|list| list.0.clone()), WORDS);
@@ -132,7 +136,7 @@ fn interrupted_backup_leaves_the_old_or_the_new_file() {
 fn interrupted_restore_leaves_an_empty_or_a_restored_member() {
     let (bytes, first) = (backup(), voters(&[1, 2, 3]));
     let restore = |disk: &RealDisk| -> Result<bool, HostError> {
-        let mut directory = HostDirectory::open(disk, &options(1))?;
+        let mut directory = open(disk, &options(1))?;
         if directory.is_formed() {
             return Ok(false);
         }
@@ -151,7 +155,7 @@ fn interrupted_restore_leaves_an_empty_or_a_restored_member() {
     };
     // The second directory was interrupted just before its identity was written, so the undoing crashes too.
     let interrupted = MemDisk::new();
-    drop(HostDirectory::open(&real(&interrupted), &options(1)).unwrap());
+    drop(open(&real(&interrupted), &options(1)).unwrap());
     interrupted.fail_next(holdfast_log::mem_disk::Op::Create, "identity");
     assert!(restore(&real(&interrupted)).is_err() && interrupted.files().contains_key(INCOMPLETE));
     for start in [MemDisk::new(), interrupted] {
@@ -164,7 +168,7 @@ fn interrupted_recovery_loses_nothing_and_can_be_repeated() {
     let work = |disk: &RealDisk| recover::<List>(disk, &offline(7), 70, 0).is_ok();
     crash_everywhere(&survivor(None).0, work, |disk, is_done| {
         if !is_done {
-            match HostDirectory::open(&real(disk), &options(99)) {
+            match open(&real(disk), &options(99)) {
                 Ok(mut started) => assert!(started.recovered().last >= LogId::new(1, 4)),
                 Err(error) => assert!(error.to_string().contains("unfinished recovery"), "{error}"),
             }
@@ -198,6 +202,43 @@ fn unsuitable_survivor_is_rejected_and_unchanged() {
 }
 
 #[test]
+fn fenced_corrupt_or_removed_survivor_is_recovered_only_with_consent() {
+    let fenced = survivor(None).0;
+    holdfast_log::home::fence(&fenced, "it was rolled back").unwrap();
+    let removed = survivor(Some(Body::Membership(voters(&[2, 3]).into()))).0;
+    let corrupt = survivor(Some(Body::Command(encode::<List>(&"fourth".into(), 0).unwrap()))).0;
+    // The next open makes the entries durable, so that a bad one is corrupt and not torn.
+    drop(DataDir::open(corrupt.clone(), &options(1)).unwrap());
+    for (path, bytes) in corrupt.files() {
+        if let Some(at) = bytes.windows(6).position(|window| window == b"fourth") {
+            corrupt.flip_bit(&path, at as u64, 0).unwrap();
+        }
+    }
+    for (disk, cause) in [
+        (fenced, "it was rolled back"),
+        (removed, "does not list it"),
+        (corrupt, "i5 to i5 are corrupt"),
+    ] {
+        let error = last_entry::<List>(&real(&disk), &offline(7)).unwrap_err().to_string();
+        assert!(error.contains(cause) && error.contains("accept_loss"), "{error}");
+        let consent = super::OpenOptions { accept_loss: true, ..offline(7) };
+        let last = last_entry::<List>(&real(&disk), &consent).unwrap();
+        assert_eq!(recover::<List>(&real(&disk), &consent, 70, 0).unwrap(), last);
+        assert_restored(&disk);
+    }
+}
+
+#[test]
+fn rejected_state_leaves_the_directory_unchanged() {
+    let disk = survivor(None).0;
+    let before = disk.files();
+    let reject = |_: &Identity| Err::<(), _>(HostError::Machine("it is corrupt".to_owned()));
+    let error = HostDirectory::open(&real(&disk), &options(1), reject).err();
+    assert!(matches!(error, Some(HostError::Machine(_))), "{error:?}");
+    assert!(disk.files() == before);
+}
+
+#[test]
 fn additional_groups_are_rejected() {
     let (disk, view) = survivor(Some(Body::Command(registry::replace(4, None, Bytes::new(), 0))));
     let (before, bytes) = (disk.files(), view.image().unwrap());
@@ -228,6 +269,6 @@ fn interrupted_set_aside_keeps_every_file_in_one_folder() {
             );
         }
         let renamed = HomeOptions { name: "n9".into(), ..options(9) };
-        assert!(!HostDirectory::open(&real(disk), &renamed).unwrap().is_formed());
+        assert!(!open(&real(disk), &renamed).unwrap().is_formed());
     });
 }
