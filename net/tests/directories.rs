@@ -105,6 +105,7 @@ fn every_file_has_a_row_after_a_run_a_restore_and_a_recovery() {
     let image = dir.path().join("image");
     let mut trio = with_a_stream(dir.path());
     trio.must(&["topic", "create", "orders"]);
+    trio.must(&["cluster", "rules", "--lease-reads", "100ms"]);
     trio.must(&["export", text(&image)]);
     trio.stop_all();
     for node in 0..3 {
@@ -117,8 +118,19 @@ fn every_file_has_a_row_after_a_run_a_restore_and_a_recovery() {
     trio.stop_all();
     done(&holdfast(&["recover", text(&trio.data(0)), "--others-are-lost"]));
     assert_every_file_has_a_row(&trio.data(0));
-    trio.start(0, binary(), &["--lease-reads-ms", "100"]);
+    trio.start(0, binary(), &[]);
     trio.ready(0);
     trio.stop(0);
     (0..3).for_each(|node| assert_every_file_has_a_row(&trio.data(node)));
+}
+
+#[test]
+fn the_files_that_a_recovery_has_set_aside_can_be_exported() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = with_a_stream(dir.path());
+    trio.stop_all();
+    done(&holdfast(&["recover", text(&trio.data(0)), "--others-are-lost"]));
+    let old = trio.data(0).join("before-recovery-1");
+    done(&holdfast(&["export", text(&dir.path().join("image")), "--data-dir", text(&old)]));
 }

@@ -7,7 +7,9 @@ use holdfast_env as env;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::backup::{BackupError, LastState, last_state_of};
 use holdfast_host::restore::files::{last_member_set_aside, preview};
+use holdfast_log::disk::tree::{exists, remove_file};
 use holdfast_log::home::group_dir;
+use holdfast_log::layout::{IMAGE, RECOVERY};
 use holdfast_log::{Disk, HomeError, IdentityState, Mode, Overlay, RealDisk, inspect};
 use std::path::Path;
 
@@ -78,6 +80,10 @@ pub(super) fn read(
             })?;
         let (disk, options) =
             (preview(disk).map_err(|e| failed(&e))?, home(identity.name).map_err(|e| failed(&e))?);
+        // A folder that was set aside keeps the record of its finished recovery, which has no image any more.
+        if !exists(&disk, IMAGE).map_err(|e| failed(&e))? {
+            remove_file(&disk, RECOVERY).map_err(|e| failed(&e))?;
+        }
         let settings =
             |cluster, epoch| StoreOptions { reserve: false, ..StoreOptions::new(cluster, epoch) };
         let mut state = last_state_of(disk, group, &options, settings, accept_loss)?;

@@ -1,5 +1,6 @@
 //! The steps of a [recovery](sequence) for the metadata and the streams.
 
+use super::import::take_rest;
 use super::offline::{self, State};
 use super::space::{Redundant, lacks_space, needed_to_run, remove_files, size_of_files};
 use super::{History, RestoreError, of_image, open_owned, random, restore_on};
@@ -108,6 +109,7 @@ impl Recovery for Steps<'_> {
             return Ok(None);
         }
         let image = disk.open(IMAGE, Mode::Read).map_err(|e| undone(disk.root(), &e))?;
+        let image = verified(disk, image)?;
         // The last folder can be an earlier copy of the same member, which an operator has put back.
         if identity.is_none_or(|it| it.member.to_string() != record.old_member) {
             discard_attempt(disk, record).map_err(|e| undone(disk.root(), &e))?;
@@ -140,6 +142,21 @@ impl Recovery for Steps<'_> {
         disk.sync_dir("")?;
         Ok((record, add_to_old_files(disk, &[RECOVERY])?))
     }
+}
+
+/// The image may have been damaged since an earlier attempt wrote it. That must show before any file is moved.
+fn verified(disk: &RealDisk, file: RealFile) -> Result<RealFile, RestoreError> {
+    let mut image = ImageReader { file, offset: 0, progress: &mut |_, _| {} };
+    let mut verifier = Verifier::default();
+    take_rest(&mut verifier, &mut image).and_then(|()| verifier.finish()).map_err(|error| {
+        of_image(disk.root().join(IMAGE).display(), error).map(|why| {
+            format!(
+                "{why}; nothing was changed. The old member's files are in this directory or in its newest folder \
+                 `before-recovery-N`. Copy them into another directory, without {RECOVERY}, and recover that"
+            )
+        })
+    })?;
+    Ok(image.file)
 }
 
 /// Removes what an interrupted attempt has restored, because a second copy may not fit.

@@ -7,7 +7,7 @@ use super::import::clear_unless_member;
 use super::{RestoreError, open_owned, unusable};
 use holdfast_host::restore::files;
 use holdfast_log::disk::tree::exists;
-use holdfast_log::layout::IDENTITY;
+use holdfast_log::layout::{IDENTITY, RECOVERY};
 use std::io;
 use std::path::Path;
 
@@ -17,6 +17,10 @@ pub fn undo(dir: &Path) -> Result<String, RestoreError> {
     let rejected =
         |why: &str| RestoreError::Rejected(format!("nothing was changed: {} {why}", dir.display()));
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
+    // The old member would return beside the record of the recovery, and could not start.
+    if exists(&disk, RECOVERY).map_err(failed)? {
+        return Err(rejected("has an unfinished recovery; run `holdfast recover` on it again"));
+    }
     let folder = files::last_member_set_aside(&disk).map_err(failed)?;
     let folder = folder.ok_or_else(|| rejected("has no state that was set aside"))?;
     // Files without an identity are those that an interrupted move has left.
