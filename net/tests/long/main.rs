@@ -3,6 +3,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod crash_points;
 mod etcd_ranges;
 mod group_members;
 mod history;

@@ -152,6 +152,13 @@ impl CrashPoint {
         MemDisk::of(survive(&mut self.image.clone(), loss))
     }
 
+    /// The disk if only the process is killed. What was unsynced stays so.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn killed(&self) -> MemDisk {
+        MemDisk::of(self.image.clone().take_over())
+    }
+
     /// Visits outcomes until `visit` returns an error.
     ///
     /// # Errors

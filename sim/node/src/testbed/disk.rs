@@ -7,7 +7,7 @@ use holdfast_log::{Disk, DiskFile, MemDisk, Mode};
 use std::io;
 use std::path::{Path, PathBuf};
 
-fn locate(path: impl AsRef<Path>) -> (MemDisk, String) {
+pub(super) fn locate(path: impl AsRef<Path>) -> (MemDisk, String) {
     Environment.disk(path.as_ref())
 }
 

@@ -5,6 +5,7 @@
 //! synchronous. Data directories are in memory. Files that an operator provides, such as configurations, are real.
 
 mod child;
+pub mod crashes;
 pub mod disk;
 mod environment;
 pub mod links;

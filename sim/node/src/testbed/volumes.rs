@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The name of a data directory on its disk.
-const ROOT: &str = "volume";
+pub(super) const ROOT: &str = "volume";
 
 #[derive(Default)]
 struct Volume {
@@ -32,6 +32,11 @@ impl Volumes {
         let mut on_disk = PathBuf::from(ROOT);
         on_disk.extend(path.strip_prefix(dir).expect("it is an ancestor"));
         (volume.disk.clone(), on_disk.to_string_lossy().into_owned())
+    }
+
+    /// Replaces the disk of a data directory that no process uses.
+    pub(super) fn mount(&mut self, dir: &Path, disk: MemDisk) {
+        self.0.insert(dir.to_owned(), Volume { disk, owner: None });
     }
 
     /// Invalidates the handles and locks of a process that has ended.

@@ -3,6 +3,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod crash_points;
 mod runs;
 
 #[global_allocator]
