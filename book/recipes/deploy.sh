@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 section 'Deploy a cluster'
 section 'Requirements'
+section 'Size the disk'
 
 section '1. Install'
 run_block
@@ -44,12 +45,4 @@ run_block
 
 section '7. Disable bootstrap'
 section 'On Kubernetes'
-skip 'there is neither a container engine nor a cluster here'
-section 'Install from rendered manifests'
-skip 'there is no Kubernetes cluster here'
-section 'Upgrade and scale the pods'
-section 'Enlarge the volumes'
-skip 'there is no Kubernetes cluster here'
-section 'Restore the pods'
-section 'Size the disk'
 section 'Uninstall'
