@@ -1,6 +1,7 @@
 //! The four data losses with the guard off and on, and the list of scenarios.
-#![expect(clippy::disallowed_methods, reason = "the mutants are files of this crate")]
+#![expect(clippy::disallowed_methods, reason = "the mutants and the README are files")]
 
+use crate::common::command::run;
 use crate::common::scenarios::{FOUR, assert_guard_prevents_the_four_losses};
 use holdfast_sim::scenario::{self, ALL};
 use std::path::Path;
@@ -8,6 +9,22 @@ use std::path::Path;
 #[test]
 fn guard_prevents_the_four_losses() {
     assert_guard_prevents_the_four_losses(0);
+}
+
+#[test]
+fn readme_quotes_the_output_of_its_scenarios() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md");
+    let readme = std::fs::read_to_string(path).expect("the README is readable");
+    let sessions = Vec::from_iter(readme.split("$ cargo run --bin holdfast-sim -- ").skip(1));
+    assert!(!sessions.is_empty(), "the README quotes no run of the simulator");
+    for session in sessions {
+        let mut lines = session.lines().take_while(|line| *line != "```");
+        let request = lines.next().expect("the command has arguments");
+        let output = String::from_utf8(run(request).stdout).expect("the output is text");
+        for line in lines.filter(|line| *line != "...") {
+            assert!(output.lines().any(|it| it == line), "{request} lacks `{line}`:\n{output}");
+        }
+    }
 }
 
 /// The names between back-ticks.
