@@ -1,4 +1,4 @@
-//! The README's demonstration. It is the only ordinary test that runs real nodes.
+//! The quick start's demonstration. It is the only ordinary test that runs real nodes.
 #![forbid(unsafe_code)]
 
 mod common;
