@@ -30,6 +30,7 @@ use compacting::CompactionState;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, DiskPlan, SNAPSHOT_CHUNK_MAX, StateMachine};
 use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
+use holdfast_log::disk::tree;
 use holdfast_log::disk::{Disk, Mode};
 use holdfast_log::{Reader, SnapshotFiles};
 use std::sync::Arc;
@@ -637,11 +638,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
 }
 
 fn list_store_dir<D: Disk>(disk: &D) -> Result<Vec<String>, StoreFault> {
-    match disk.list(STORE_DIR) {
-        Ok(names) => Ok(names),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(e) => Err(disk_fault("list the directory of the store", &e)),
-    }
+    tree::names(disk, STORE_DIR).map_err(|e| disk_fault("list the directory of the store", &e))
 }
 
 fn store_exists<D: Disk>(disk: &D) -> Result<bool, StoreFault> {
@@ -660,8 +657,7 @@ fn remove_leftovers<D: Disk>(disk: &D, prefixes: &[&str]) -> Result<(), StoreFau
 }
 
 fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), StoreFault> {
-    holdfast_log::disk::tree::remove_file(disk, path)
-        .map_err(|e| disk_fault(&format!("remove {path}"), &e))
+    tree::remove_file(disk, path).map_err(|e| disk_fault(&format!("remove {path}"), &e))
 }
 
 fn sync_dir<D: Disk>(disk: &D) -> Result<(), StoreFault> {

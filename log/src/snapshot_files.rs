@@ -15,6 +15,7 @@ use holdfast_consensus::SnapshotMeta;
 use holdfast_consensus::codec;
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotSource, SnapshotStore};
+use holdfast_disk::tree;
 use space::{InUse, Space};
 use std::fmt::Display;
 use std::io;
@@ -123,10 +124,8 @@ impl<D: Disk> SnapshotFiles<D> {
     /// skipped. Only the last result is verified in full. To keep startup fast, an older one is
     /// verified when it is read.
     pub(crate) fn find(disk: &D) -> Result<Vec<SnapshotMeta>, LogFault> {
-        let mut names = match disk.list(DIR) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            names => names.map_err(|e| crate::fault::read_fault("open the snapshots", &e))?,
-        };
+        let mut names = tree::names(disk, DIR)
+            .map_err(|e| crate::fault::read_fault("open the snapshots", &e))?;
         names.retain(|name| name.ends_with(".snap"));
         let mut published = Vec::new();
         for name in names.iter().rev() {
@@ -216,7 +215,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
         }
         let (head, mut space) = (encode_label(&label)?, self.space());
         let begin = || -> io::Result<D::File> {
-            holdfast_disk::tree::remove_file(&self.disk, &path)?;
+            tree::remove_file(&self.disk, &path)?;
             let file = self.disk.open(&path, Mode::CreateNew)?;
             // Reserve the space first. A snapshot that does not fit is retried repeatedly, and must
             // not fill the disk each time.
@@ -648,10 +647,7 @@ impl<F: DiskFile> ChunkReader<F> {
 pub(crate) fn verify_all<D: Disk>(
     disk: &D,
 ) -> io::Result<Vec<(String, Result<SnapshotMeta, String>)>> {
-    let names = match disk.list(DIR) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
-        names => names?,
-    };
+    let names = tree::names(disk, DIR)?;
     let published = names.into_iter().filter(|name| name.ends_with(".snap"));
     let verify = |name: String| {
         let path = format!("{DIR}/{name}");

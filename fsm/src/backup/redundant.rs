@@ -17,7 +17,7 @@ use crate::store::{STORE_DIR, StoreOptions};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Index, MemberId};
 use holdfast_log::disk::Disk;
-use holdfast_log::disk::tree::if_present;
+use holdfast_log::disk::tree;
 use holdfast_log::{HomeOptions, IdentityState, LogOptions, Overlay, inspect};
 use std::io;
 
@@ -32,7 +32,7 @@ pub struct RedundantFiles {
 }
 
 fn paths(disk: &impl Disk, folder: &str) -> io::Result<Vec<String>> {
-    let names = if_present(disk.list(folder))?.unwrap_or_default();
+    let names = tree::names(disk, folder)?;
     Ok(names.iter().map(|name| format!("{folder}/{name}")).collect())
 }
 

@@ -31,10 +31,8 @@ pub(crate) fn with_stable_files<D: Disk, T>(
     loop {
         let files = open_files(disk)?;
         let result = read(&files);
-        let names = match disk.list(LOG_DIR) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(|e| read_fault("list the log", &e))?,
-        };
+        let names = holdfast_disk::tree::names(disk, LOG_DIR)
+            .map_err(|e| read_fault("list the log", &e))?;
         let exists = |path: &String| names.iter().any(|name| path.ends_with(&format!("/{name}")));
         if tries == TRIES || files.segments.values().all(|loaded| exists(&loaded.path)) {
             return result.map(|result| (files, result));

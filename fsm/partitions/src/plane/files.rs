@@ -4,6 +4,7 @@
 
 use super::PlaneError;
 use holdfast_consensus::codec;
+pub(super) use holdfast_disk::tree::names;
 use holdfast_disk::{Disk, DiskFile, Mode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -78,14 +79,6 @@ pub(super) fn read<D: Disk>(disk: &D, path: &str) -> io::Result<Option<Vec<u8>>>
     let mut bytes = vec![0; size];
     file.read_at(0, &mut bytes)?;
     Ok(Some(bytes))
-}
-
-/// Names in a directory; none if the directory does not exist.
-pub(super) fn names<D: Disk>(disk: &D, dir: &str) -> io::Result<Vec<String>> {
-    match disk.list(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        result => result,
-    }
 }
 
 /// Removes everything in a directory, but not the directory.

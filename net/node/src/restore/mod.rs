@@ -20,10 +20,10 @@ use holdfast_fsm::backup::{self, BackupError, Contents, RestoredIdentity, Verifi
 use holdfast_fsm::header::Header;
 use holdfast_host::restore::files;
 use holdfast_host::{HostError, clock, rivals};
-use holdfast_log::disk::tree::{exists, if_present};
+use holdfast_log::disk::tree::{self, exists};
 use holdfast_log::home::group_dir;
 use holdfast_log::layout::{GROUPS, IDENTITY};
-use holdfast_log::{Disk, HomeError, HomeOptions, LogOptions, RealDisk};
+use holdfast_log::{HomeError, HomeOptions, LogOptions, RealDisk};
 use space::{Redundant, remove_files};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -109,7 +109,7 @@ fn set_aside_without(
 
 /// The metadata group, and the groups that have a folder.
 fn group_numbers(disk: &RealDisk) -> io::Result<Vec<u64>> {
-    let names = if_present(disk.list(GROUPS))?.unwrap_or_default();
+    let names = tree::names(disk, GROUPS)?;
     Ok(names.iter().filter_map(|name| name.parse().ok()).chain([0]).collect())
 }
 

@@ -13,7 +13,7 @@ use holdfast_fsm::backup::{BackupError, Footprint, Verifier};
 use holdfast_host::clock;
 use holdfast_host::restore::files::{add_to_old_files, last_set_aside, remove_restored_member};
 use holdfast_host::restore::sequence::{self, Recovery};
-use holdfast_log::disk::tree::{exists, if_present, remove_file, remove_tree};
+use holdfast_log::disk::tree::{self, exists, if_present, remove_file, remove_tree};
 use holdfast_log::home::group_dir;
 use holdfast_log::layout::{GROUPS, IMAGE, RECOVERY};
 use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect};
@@ -186,8 +186,7 @@ pub fn other_groups(
     dir: &Path,
     streams: Option<&StreamsRecord>,
 ) -> Result<Option<String>, RestoreError> {
-    let names = if_present(open_owned(dir)?.list(GROUPS)).map_err(|e| undone(dir, &e))?;
-    let mut names = names.unwrap_or_default();
+    let mut names = tree::names(&open_owned(dir)?, GROUPS).map_err(|e| undone(dir, &e))?;
     names.retain(|name| streams.is_none_or(|streams| *name != streams.group.to_string()));
     let warning = "each keeps its files and its old members, and needs a majority of them";
     Ok((!names.is_empty())
