@@ -29,6 +29,8 @@ const STREAMS: u64 = 1000;
 const DEAD_ENTRIES: usize = 60;
 /// Enough to fill a segment of the log, and to cause snapshots.
 const LIVE_ENTRIES: usize = 36;
+/// The steps from the first snapshot until after its installation.
+const FENCED_ORIGINS: usize = 30;
 
 fn options() -> HomeOptions {
     let log = LogOptions { segment_bytes: LogOptions::SEGMENT_MIN };
@@ -221,6 +223,15 @@ fn after_a_crash_during_an_install_a_checkpoint_or_a_rebuild() {
     assert!(served.contains("dead"), "the deposed leader has its entries: {served}");
     let has_snapshot = |image: &Image| image.paths().iter().any(|it| it.ends_with(".partial"));
     assert!(origins.iter().any(has_snapshot), "it receives a snapshot");
+    // A fenced member keeps its log as it is, even after a snapshot has replaced it.
+    let is_published = |image: &&Image| image.paths().iter().any(|it| it.ends_with(".snap"));
+    for origin in origins.iter().filter(is_published).take(FENCED_ORIGINS) {
+        let result = search.start_on(origin).alone();
+        origin.mount(&fixture.dir);
+        disk::write(fixture.dir.join("held"), "it was rolled back").unwrap();
+        assert!(fixture.recover(true, false).is_err(), "{}", origin.story);
+        assert_eq!((fixture.recover(true, true), start()), (Ok(()), result), "{}", origin.story);
+    }
     search.share(&origins, |from, visit| fixture.commands(&search, from, visit));
     println!("{search}");
 }
