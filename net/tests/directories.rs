@@ -62,7 +62,7 @@ fn a_rejected_start_of_the_streams_changes_nothing() {
         (lose_log as fn(&Path), "that log was lost"),
         (replace_store_with_folder, "`store/meta.redb` is a directory"),
         (replace_folder_with_file, "`snap` is not a directory"),
-        (copy_store_of_metadata, "group"),
+        (copy_store_of_metadata, "and group 0, not to"),
     ] {
         damage(&group);
         let before = files(&group);

@@ -70,10 +70,15 @@ pub fn last_state_of<D: Disk>(
     let mut checks = Preflight::new(group, settings, Partitions::Elsewhere);
     checks.accepts_unrepairable_log = force;
     let directory = Directory::open_after(&mut checks, disk.clone(), options);
-    let directory = directory.map_err(|why| open_error(&checks, why))?;
+    // Only a caller that accepts a loss must tell a failing disk from a bad directory.
+    let typed = |error| match force {
+        true => error,
+        false => BackupError::Refused(BackupError::to_string(&error)),
+    };
+    let directory = directory.map_err(|why| typed(open_error(&checks, why)))?;
     require_scan(&disk)?;
     let Started { lock, identity, log, mut store, plan } =
-        directory.open_store(decide, None).map_err(start_error)?;
+        directory.open_store(decide, None).map_err(|why| typed(start_error(why)))?;
     let held = match plan {
         Plan::Look { held } if !force => {
             return Err(BackupError::Refused(format!(

@@ -6,7 +6,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotStore};
 use holdfast_consensus::{ClusterId, Membership};
 use holdfast_durable::internal::Backup;
-use holdfast_log::disk::tree::{exists, if_present, remove_tree};
+use holdfast_log::disk::tree::{exists, if_present};
 use holdfast_log::home::SET_ASIDE_PREFIX as FOLDER;
 use holdfast_log::layout::{self, EVIDENCE, IDENTITY, IMAGE, LOCK, RECOVERY, Role};
 use holdfast_log::restore::restored_index;
@@ -65,12 +65,6 @@ pub(super) fn member_files<'a>(
     let mut names = Vec::from_iter(layout::names(&[Role::Member]));
     names.splice(1..1, group);
     existing(disk, names.into_iter())
-}
-
-/// Removes the member of group 0 that an unfinished restore has created. The caller syncs the directory.
-pub fn remove_restored_member(disk: &RealDisk) -> io::Result<()> {
-    let mut names = layout::names(&[Role::Restored]).filter(|name| !layout::has(name, Role::Node));
-    names.try_for_each(|name| remove_tree(disk, name))
 }
 
 /// Returns the highest folder number, or zero. An operator may have removed older folders.

@@ -17,11 +17,11 @@ pub use recover::{OpenOptions, last_entry, recover};
 use crate::clock;
 use crate::config::wrong;
 use crate::error::HostError;
-use files::{lock, remove_restored_member, seed};
+use files::{lock, seed};
 use holdfast_consensus::{ClusterId, Membership, Recovered};
 use holdfast_durable::internal::{Advised, Backup, Input};
-use holdfast_log::disk::tree::exists;
-use holdfast_log::layout::{INCOMPLETE, RECOVERY};
+use holdfast_log::disk::tree::{self, exists, if_present, remove_file};
+use holdfast_log::layout::{self, INCOMPLETE, RECOVERY, Role};
 use holdfast_log::startup::Directory;
 use holdfast_log::{
     Admit, DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole,
@@ -56,7 +56,8 @@ pub(crate) struct HostDirectory {
 impl HostDirectory {
     /// Opens the directory, after undoing an interrupted restore. An interrupted recovery is an error.
     ///
-    /// `open_state` runs under the lock, before the log is opened for writing. So its failure leaves the log unchanged.
+    /// `open_state` runs after the log has passed its checks, and before it is opened for writing. So a failure of either
+    /// leaves the other unchanged.
     pub(crate) fn open<M>(
         disk: &RealDisk,
         options: &HomeOptions,
@@ -71,9 +72,17 @@ impl HostDirectory {
         }
         let mut checks = Checks { open_state: Some(open_state), found: None };
         let home = DataDir::open_if(disk.clone(), options, Some(&mut checks));
-        let state = checks.found.transpose()?;
-        let directory = Self { home: home?, backup: None, disk: disk.clone() };
-        Ok((directory, state.expect("a directory opens only after its checks")))
+        let (home, state) = match (home, checks.found, checks.open_state) {
+            (_, Some(Err(error)), _) => return Err(error),
+            (home, Some(Ok(state)), _) => (home?, state),
+            // A fenced log is neither checked nor written.
+            (home, None, open_state) => {
+                let home = home?;
+                let state = open_state.expect("it has not run")(home.identity())?;
+                (home, state)
+            }
+        };
+        Ok((Self { home, backup: None, disk: disk.clone() }, state))
     }
 }
 
@@ -94,14 +103,15 @@ impl<F: FnOnce(&Identity) -> Result<M, HostError>, M> Admit<RealDisk> for Checks
         self.verdict()
     }
 
-    fn member(&mut self, _: &RealDisk, identity: &Identity) -> Result<(), String> {
-        self.found = self.open_state.take().map(|open| open(identity));
-        self.verdict()
+    fn member(&mut self, _: &RealDisk, _: &Identity) -> Result<(), String> {
+        Ok(())
     }
 
-    /// The replica compares the log with the state.
-    fn log(&mut self, _: &RealDisk, _: &Identity, _: &Recovered) -> Result<(), String> {
-        Ok(())
+    fn log(&mut self, _: &RealDisk, identity: &Identity, _: &Recovered) -> Result<(), String> {
+        if let Some(open) = self.open_state.take() {
+            self.found = Some(open(identity));
+        }
+        self.verdict()
     }
 }
 
@@ -117,7 +127,17 @@ impl<F, M> Checks<F, M> {
 /// Removes the marker of a restore, and the member too unless it is complete.
 fn clean_up(disk: &RealDisk, is_formed: bool) -> io::Result<()> {
     if !is_formed {
-        remove_restored_member(disk)?;
+        // The folders stay, because they may be mount points or links.
+        for name in layout::names(&[Role::Restored]).filter(|it| !layout::has(it, Role::Node)) {
+            if !layout::has(name, Role::Private) {
+                remove_file(disk, name)?;
+                continue;
+            }
+            for file in tree::names(disk, name)? {
+                disk.unlink(&format!("{name}/{file}"))?;
+            }
+            if_present(disk.sync_dir(name))?;
+        }
     }
     disk.sync_dir("")?;
     disk.unlink(INCOMPLETE)?;

@@ -11,11 +11,11 @@ use holdfast_env as env;
 use holdfast_fsm::DiskSurvey;
 use holdfast_fsm::backup::{BackupError, Footprint, Verifier};
 use holdfast_host::clock;
-use holdfast_host::restore::files::{add_to_old_files, last_set_aside, remove_restored_member};
+use holdfast_host::restore::files::{add_to_old_files, last_set_aside};
 use holdfast_host::restore::sequence::{self, Recovery};
 use holdfast_log::disk::tree::{self, exists, if_present, remove_file, remove_tree};
 use holdfast_log::home::group_dir;
-use holdfast_log::layout::{GROUPS, IMAGE, RECOVERY};
+use holdfast_log::layout::{self, GROUPS, IMAGE, RECOVERY, Role};
 use holdfast_log::{Disk, DiskFile, IdentityState, Mode, RealDisk, RealFile, inspect};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufReader, Read};
@@ -108,8 +108,7 @@ impl Recovery for Steps<'_> {
         {
             return Ok(None);
         }
-        let image = disk.open(IMAGE, Mode::Read).map_err(|e| undone(disk.root(), &e))?;
-        let image = verified(disk, image)?;
+        let image = verified_image(disk)?;
         // The last folder can be an earlier copy of the same member, which an operator has put back.
         if identity.is_none_or(|it| it.member.to_string() != record.old_member) {
             discard_attempt(disk, record).map_err(|e| undone(disk.root(), &e))?;
@@ -145,18 +144,22 @@ impl Recovery for Steps<'_> {
 }
 
 /// The image may have been damaged since an earlier attempt wrote it. That must show before any file is moved.
-fn verified(disk: &RealDisk, file: RealFile) -> Result<RealFile, RestoreError> {
-    let mut image = ImageReader { file, offset: 0, progress: &mut |_, _| {} };
-    let mut verifier = Verifier::default();
-    take_rest(&mut verifier, &mut image).and_then(|()| verifier.finish()).map_err(|error| {
+fn verified_image(disk: &RealDisk) -> Result<RealFile, RestoreError> {
+    let verify = || {
+        let file = disk.open(IMAGE, Mode::Read)?;
+        let mut image = ImageReader { file, offset: 0, progress: &mut |_, _| {} };
+        let mut verifier = Verifier::default();
+        take_rest(&mut verifier, &mut image)?;
+        verifier.finish().map(|_| image.file)
+    };
+    verify().map_err(|error| {
         of_image(disk.root().join(IMAGE).display(), error).map(|why| {
             format!(
-                "{why}; nothing was changed. The old member's files are in this directory or in its newest folder \
-                 `before-recovery-N`. Copy them into another directory, without {RECOVERY}, and recover that"
+                "{why}; nothing was changed. If that lasts, copy the newest folder `before-recovery-N` of this member to \
+                 another directory, add the files that only this directory has, except {RECOVERY}, and recover the copy"
             )
         })
-    })?;
-    Ok(image.file)
+    })
 }
 
 /// Removes what an interrupted attempt has restored, because a second copy may not fit.
@@ -172,8 +175,10 @@ fn discard_attempt(disk: &RealDisk, record: &RecoveryRecord) -> io::Result<()> {
     if !matches!(identity, Ok(Some(old)) if old.member.to_string() == record.old_member) {
         return Ok(());
     }
-    remove_restored_member(disk)?;
-    // Other groups stay in place.
+    // Other groups stay in place, and so does the record of an earlier restore.
+    layout::names(&[Role::Restored])
+        .filter(|name| !layout::has(name, Role::Node))
+        .try_for_each(|name| remove_tree(disk, name))?;
     if let Some(group) = Steps::group(record) {
         remove_tree(disk, &group)?;
         if_present(disk.sync_dir(GROUPS))?;
