@@ -11,9 +11,8 @@ use holdfast_consensus::traits::{LogReader, LogStore, StateMachine};
 use holdfast_log::mem_disk::{CrashPoint, KeepAll, LoseAll, Reach};
 use holdfast_log::restore::install_snapshot;
 use holdfast_log::{Disk, DiskFile, MemDisk, Mode};
-use std::cell::Cell;
-use std::collections::BTreeSet;
-use std::ops::Range;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Every subset of the unsynced names. Each has every outcome of its unsynced bytes if those are few, or else the extremes.
@@ -107,11 +106,7 @@ impl Image {
         let is_state = |path: &String| {
             ["snap", "store"].iter().any(|it| path.starts_with(&format!("{ROOT}/{it}/")))
         };
-        self.paths()
-            .into_iter()
-            .filter(is_state)
-            .map(|path| path.replace(|c: char| c.is_ascii_digit(), ""))
-            .collect()
+        self.paths().into_iter().filter(is_state).map(|path| without_digits(&path)).collect()
     }
 
     /// A copy for each small file that is torn, and one for each that is missing.
@@ -182,6 +177,10 @@ impl Recording {
     }
 }
 
+fn without_digits(text: &str) -> String {
+    text.replace(|c: char| c.is_ascii_digit(), "")
+}
+
 /// The results of a power loss at this point that have not been seen.
 fn outcomes(point: &CrashPoint, story: &str, seen: &mut BTreeSet<u64>) -> Vec<Image> {
     let mut images = Vec::new();
@@ -215,7 +214,8 @@ pub struct Search<'a> {
     dir: PathBuf,
     start: &'a dyn Fn() -> Start,
     origins: Cell<usize>,
-    points: Cell<usize>,
+    /// The operations that were interrupted, each with its count within the command.
+    checked: RefCell<BTreeSet<(String, usize)>>,
     images: Cell<usize>,
 }
 
@@ -227,7 +227,7 @@ impl<'a> Search<'a> {
             dir: dir.to_owned(),
             start,
             origins: Cell::new(0),
-            points: Cell::new(0),
+            checked: RefCell::default(),
             images: Cell::new(0),
         }
     }
@@ -267,33 +267,42 @@ impl<'a> Search<'a> {
 
     /// Starts a member on each origin, and interrupts the `commands` on those that differ in their shape or their state.
     ///
-    /// These share the crash points: every command runs on each, and each of its points is checked on one.
+    /// These share the crash points. Every command runs on each of them, and each of its operations is interrupted on one.
     pub fn share(&self, origins: &[Image], commands: impl Fn(&Image, Visit<'_>)) {
         let mut seen = BTreeSet::new();
         let is_new =
             |origin: &&Image| seen.insert((origin.shape(), format!("{:?}", self.start_on(origin))));
         let distinct = Vec::from_iter(origins.iter().filter(is_new));
         self.origins.set(self.origins.get() + distinct.len());
-        for (turn, origin) in distinct.iter().enumerate() {
-            let part =
-                |points| points * turn / distinct.len()..points * (turn + 1) / distinct.len();
-            commands(origin, &|from, command| self.interrupt(from, command, part));
+        // Each gets a part of the operations. The second round takes those that it performs outside its part.
+        for (turn, origin) in
+            distinct.iter().enumerate().chain(distinct.iter().map(|it| (distinct.len(), it)))
+        {
+            let end = |points| points * (turn + 1) / distinct.len();
+            commands(origin, &|from, command| self.interrupt(from, command, end));
         }
     }
 
-    /// Checks the command's end, and its crash points, of which `part` selects a range by their number.
-    fn interrupt(&self, from: &Image, command: &Command<'_>, part: impl Fn(usize) -> Range<usize>) {
+    /// Checks the command's end, and its unchecked crash points before the `end` for their number.
+    fn interrupt(&self, from: &Image, command: &Command<'_>, end: impl Fn(usize) -> usize) {
         let before = self.start_on(from);
         from.mount(&self.dir);
         let recording = Recording::start(&self.dir);
         assert_eq!((command.run)(), Ok(()), "{}, then {}", from.story, command.name);
         let points = recording.points();
-        let part = part(points.len());
+        let end = end(points.len());
         let after = self.start_after(&|| Ok(())).1;
         assert_eq!(after, command.result, "{}, then {}", from.story, command.name);
         let mut seen = BTreeSet::new();
-        for (at, point) in points.into_iter().enumerate().filter(|(at, _)| part.contains(at)) {
-            self.points.set(self.points.get() + 1);
+        let mut repeats = BTreeMap::<String, usize>::new();
+        for (at, point) in points.into_iter().enumerate().take(end) {
+            // The numbers in the names of files differ between the origins.
+            let operation = format!("{} {}", command.name, without_digits(point.next()));
+            let repeat = repeats.entry(operation.clone()).or_default();
+            *repeat += 1;
+            if !self.checked.borrow_mut().insert((operation, *repeat)) {
+                continue;
+            }
             let story = format!("{}, then {} {at}", from.story, command.name);
             let mut images = outcomes(&point, &story, &mut seen);
             // After a kill, the next attempt must still make the last operations durable.
@@ -378,7 +387,9 @@ impl<'a> Search<'a> {
 
 impl std::fmt::Display for Search<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let [origins, points, images] = [&self.origins, &self.points, &self.images].map(Cell::get);
+        let origins = self.origins.get();
+        let points = self.checked.borrow().len();
+        let images = self.images.get();
         write!(
             f,
             "{origins} starting directories, {points} crash points, {images} directories checked"
