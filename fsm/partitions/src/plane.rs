@@ -16,6 +16,7 @@
 //! ```text
 //! data/volume                      the cluster, node and volume that own this directory
 //! data/inventory                   the placements that have had a copy here, and earlier owners
+//! data/history/NAME                whether a copy was opened, and where it came from or went
 //! data/topics/PLACE/stamp          a partition copy, with its records and cursors next to it
 //! data/trash/PLACE, PLACE.reason   a removed copy, and the reason
 //! data/trash/note-N.reason         a replaced cursor or discarded records
@@ -30,6 +31,7 @@ mod copies;
 mod cursors;
 mod discard;
 mod files;
+mod history;
 mod inventory;
 mod layout;
 mod trash;
@@ -38,6 +40,8 @@ mod writer_gate;
 pub use copies::{Found, Sweep};
 pub use cursors::{Cursor, SeenCursor};
 pub use discard::{DISCARD_MAX, Discarded};
+#[doc(hidden)]
+pub use history::{CopyHistory, Sighting, Stage};
 pub use layout::{CLOSED_FILE, DATA_DIR, DATA_DIRS, Place};
 pub use trash::{Reason, Trashed};
 pub use writer_gate::{Entered, Lease};
@@ -47,7 +51,8 @@ use crate::stamp::VolumeId;
 use files::Checksummed;
 use holdfast_consensus::{ClusterId, Micros};
 use holdfast_disk::Disk;
-use layout::{TMP_DIR, TOPICS_DIR, TRASH_DIR, VOLUME_FILE};
+use holdfast_disk::tree::exists;
+use layout::{HISTORY_DIR, TMP_DIR, TOPICS_DIR, TRASH_DIR, VOLUME_FILE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -150,6 +155,9 @@ impl<D: Disk> PartitionStorage<D> {
         // between a rename and its sync.
         for dir in ["", DATA_DIR, TOPICS_DIR, TRASH_DIR] {
             disk.sync_dir(dir)?;
+        }
+        if exists(&disk, HISTORY_DIR)? {
+            disk.sync_dir(HISTORY_DIR)?;
         }
         files::remove_all(&disk, TMP_DIR)?;
         let storage = Self {

@@ -2,6 +2,7 @@
 //! stamps are stored in partition directories and sent to the leader.
 
 use holdfast_consensus::ClusterId;
+use holdfast_consensus::rivals::descendant;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -82,6 +83,13 @@ pub struct Owner {
     pub node: String,
     /// The disk.
     pub volume: VolumeId,
+}
+
+/// True if two clusters are the same, or descend from one cluster through restores.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_related(one: ClusterId, other: ClusterId) -> bool {
+    descendant(one, other).0 == other.0
 }
 
 /// The name under which the moves of a partition are stamped. No topic has a `/` in its name.

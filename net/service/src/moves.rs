@@ -8,7 +8,6 @@ use holdfast_controller::Proposal;
 use holdfast_controller::moves::{self, LOST_AFTER};
 use holdfast_controller::records::PartitionGoals;
 use holdfast_env as env;
-use holdfast_fsm::assign::Reassign;
 use holdfast_fsm::command::{SetTarget, kind};
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, rules};
@@ -19,10 +18,10 @@ use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
 use holdfast_node::node::owners::{Presence, presence};
 use holdfast_node::node::passes::Pass;
-use holdfast_node::operator::census::require_best_copy;
 use holdfast_node::store::{self, Reader, newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The partition has reached its new owner.
@@ -197,9 +196,6 @@ async fn start_move(
     let is_missing = !has_records && live.contains(&row.owner);
     let at_once =
         is_missing || lost && store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
-    if lost && at_once {
-        require_best_copy(&service.node, row, to).await?;
-    }
     let is_replaced =
         |target: &Owner| is_missing || at_once && target.node == to && live.contains(target);
     let incarnation = match row.target.as_ref().filter(|it| !is_replaced(&it.owner)) {
@@ -224,12 +220,18 @@ async fn start_move(
                 });
             };
             let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
-            let number =
-                set_target(service, cx, members, SetTarget { of, placed, target }, at_once).await?;
+            let to = SetTarget { of, placed, target };
+            let pass = start_pass(&service.node, members, &to.target.node).await?;
             if at_once {
-                return Ok(true);
+                service.check(cx, &Command::SetTarget(to.clone()))?;
+                return service.continue_lost(cx, row, &to.target.node).await.map(|()| true);
             }
-            number
+            let command = Command::SetTarget(to);
+            let audit = service.admit(cx, &command)?;
+            let proposal = Proposal::Command(command);
+            let result = store::propose_in(node, &pass, &proposal, cx.timeout_ms()).await;
+            audit.finish_command(&result);
+            move_number(result?.1)?
         }
     };
     if lost {
@@ -238,15 +240,8 @@ async fn start_move(
     Ok(true)
 }
 
-/// Starts a move, and returns its number. A forced one is complete at once.
-async fn set_target(
-    service: &Service,
-    cx: &Context,
-    members: &Membership,
-    to: SetTarget,
-    forced: bool,
-) -> Result<u64, Error> {
-    let (node, name) = (&service.node, &to.target.node);
+/// Starts a pass that gives a partition to the node `name`, unless that is draining.
+async fn start_pass(node: &Arc<Node>, members: &Membership, name: &str) -> Result<Pass, Error> {
     let view = node.reader().ok_or_else(Error::busy)?;
     let pass = Pass::start(node, view.applied()?.0.term);
     let mut goals = reading(view, PartitionGoals::read).await??;
@@ -256,18 +251,7 @@ async fn set_target(
             "{name} is draining; `holdfast node resume {name}` ends that"
         )));
     }
-    let command = Command::SetTarget(to.clone());
-    let (audit, proposal) = if forced {
-        service.check(cx, &command)?;
-        let action =
-            format!("give {}/{} to {name} without its records", to.of.topic, to.of.partition);
-        (service.audit(cx, [action.into()]), Proposal::Reassign(Reassign { to, forced }))
-    } else {
-        (service.admit(cx, &command)?, Proposal::Command(command))
-    };
-    let result = store::propose_in(node, &pass, &proposal, cx.timeout_ms()).await;
-    audit.finish_command(&result);
-    move_number(result?.1)
+    Ok(pass)
 }
 
 /// Returns why a move from a supposedly lost owner must wait: the owner must be silent for as long

@@ -7,12 +7,13 @@ use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::broker::in_directory;
 use holdfast_node::error::Error;
-use holdfast_node::node::copy::{exists, is_empty, is_superseded, wanted};
+use holdfast_node::node::Node;
+use holdfast_node::node::copy::{ReadAt, exists, is_empty, wanted};
 use holdfast_partitions::plane::Place;
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::path::Path;
 use std::sync::Arc;
 
 /// Which partitions to list.
@@ -141,13 +142,23 @@ impl Partition {
 
 impl Here {
     /// The directory that this node has for a partition, as its owner or else as the target of a move.
-    fn of(row: &Assignment, me: &Owner, data_dir: &Path, epoch: u64) -> Option<Self> {
-        let place =
-            Place::of(&wanted(row, me).next().filter(|it| !is_superseded(data_dir, it, epoch))?);
-        exists(data_dir, &place).then(|| {
-            let empty = is_empty(data_dir, &place).is_ok_and(|is_empty| is_empty);
-            Self { owns: row.owner == *me, dir: place.dir(), empty }
-        })
+    ///
+    /// Invariant: a broker sees its directory only once the copy's history has recorded this placement.
+    fn of(row: &Assignment, node: &Node, at: ReadAt) -> Result<Option<Self>, Error> {
+        let data_dir = &node.config().data_dir;
+        let me = node.owner();
+        let Some((copy, storage)) = wanted(row, &me).next().zip(node.partitions()) else {
+            return Ok(None);
+        };
+        let place = Place::of(&copy);
+        let unrecorded = |why| {
+            Error::unavailable(format!("cannot record the placement of {}: {why}", row.stamp.name))
+        };
+        if !exists(data_dir, &place) || !storage.record(&copy, row, at).map_err(unrecorded)? {
+            return Ok(None);
+        }
+        let empty = is_empty(data_dir, &place).is_ok_and(|is_empty| is_empty);
+        Ok(Some(Self { owns: row.owner == me, dir: place.dir(), empty }))
     }
 }
 
@@ -162,29 +173,38 @@ impl Service {
         let (caller, limit) =
             (Arc::clone(cx.client_or_member(Need::LocalRead)?), page_size(list.limit)?);
         let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
-        let (me, data_dir) = (self.node.owner(), self.node.config().data_dir.clone());
+        let node = Arc::clone(&self.node);
+        let me = node.owner();
         let report = self.node.report();
+        let writes = list.here;
         // This may read every assignment and many directories, so it runs on a blocking thread.
-        let read = env::blocking(move || {
-            let (applied, epoch) = (view.applied()?.0.index.0, view.held()?.state_epoch);
+        let read = move || {
+            let at = ReadAt::of(&view)?;
             let may = |row: &Assignment| caller.may(Access::Read, Subject::Topic(&row.topic.name));
             let rows = list.scan(&view, limit, |row| list.wants(row, &me) && may(row))?;
             let next =
                 rows.get(limit - 1).map(|row| format!("{}/{}", row.topic.name, row.partition));
             let shown = |row: &Assignment| {
                 let is_lost = list.here && report.has_lost(&row.stamp);
-                let here =
-                    list.here.then(|| Here::of(row, &me, &data_dir, epoch).filter(|_| !is_lost));
-                Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) }
+                let here = match list.here && !is_lost {
+                    true => Some(Here::of(row, &node, at)?),
+                    false => list.here.then_some(None),
+                };
+                Ok(Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) })
             };
-            Ok::<_, ReadError>(Partitions {
-                partitions: rows.iter().map(shown).collect(),
+            Ok(Partitions {
+                partitions: rows.iter().map(shown).collect::<Result<_, Error>>()?,
                 next,
-                applied,
+                applied: at.applied,
                 told_by: me.node.clone(),
             })
-        });
-        let value = read.await.map_err(|e| Error::internal(format!("the list failed: {e}")))??;
+        };
+        let value = match writes {
+            true => in_directory(&self.node, read).await?,
+            false => env::blocking(read)
+                .await
+                .map_err(|e| Error::internal(format!("the list failed: {e}")))??,
+        };
         cx.recheck(&self.node).await?;
         Ok(Read { applied: value.applied, value, age })
     }

@@ -1,6 +1,7 @@
 //! Carries out the [plan of a repair](holdfast_controller::repair). Every command that declares records lost consults
 //! that plan too.
 
+mod loss;
 mod revival;
 mod types;
 
@@ -10,20 +11,24 @@ pub use types::{Copies, RepairPlan, Repaired};
 use super::leader::{Pending, Progress, Relay, Routed};
 use super::moves::{move_number, too_early};
 use super::{Context, Need, Service};
+use holdfast_consensus::LogId;
 use holdfast_controller::Proposal;
 use holdfast_controller::moves::partition_ref;
 use holdfast_controller::ownership::Ownership;
-use holdfast_controller::repair::{Finding, Plan, Source, Verdict};
+use holdfast_controller::records::{Codec, Decision};
+use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source};
 use holdfast_env as env;
 use holdfast_fsm::assign::Reassign;
 use holdfast_fsm::command::{SetTarget, kind};
 use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::{Answer, Command};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
+use holdfast_node::node::Node;
 use holdfast_node::node::passes::Pass;
 use holdfast_node::operator::census::{self, current_plan};
-use holdfast_node::store::{self, Reader, newest_view, scanning};
+use holdfast_node::store::{self, Reader, reading, scanning};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -85,20 +90,16 @@ impl Service {
                  --without {name}"
             )));
         }
-        let mut waits_for = self.reassign(cx, view, &plan.findings, choices).await?;
-        if plan.findings.iter().any(|finding| choices.source(finding).is_some()) {
+        let revivals = plan.revivals.iter().filter(|(name, _)| choices.topics.contains(*name));
+        revivals.clone().try_for_each(|(name, _)| revival::require_choices(plan, name))?;
+        let due = plan.findings.iter().filter_map(|it| Some((it, choices.source(it)?)));
+        let due = Vec::from_iter(due);
+        let mut waits_for = self.reassign(cx, view, &due, &choices.without).await?;
+        if !due.is_empty() {
             waits_for.get_or_insert_with(|| "the new owners are adopting their copies".to_owned());
         }
-        for (name, revival) in
-            plan.revivals.iter().filter(|(name, _)| choices.topics.contains(*name))
-        {
-            if let Some((partition, nodes)) = plan.disputed.get(name).into_iter().flatten().next() {
-                return Err(Error::conflict(format!(
-                    "the copies of {name}/{partition} on {} conflict; choose one, for example with --use {name}/{partition}={}",
-                    nodes.join(", "),
-                    revival.holders[partition]
-                )));
-            }
+        revival::store_choices(&self.node, view, plan, choices).await?;
+        for (name, revival) in revivals {
             let is_settled = !plan.unplaced.contains(name) && !plan.unsettled.contains(name);
             revival::advance(&self.node, view, name, revival, is_settled).await?;
             waits_for = Some(format!("bringing back {name}"));
@@ -108,16 +109,15 @@ impl Service {
     }
 
     /// Gives partitions to the nodes on which they continue. Returns what the rest waits for, if any are left.
+    ///
+    /// Invariant: every partition is checked before the first one changes, so a rejected plan changes nothing.
     async fn reassign(
         &self,
         cx: &Context,
         view: &Reader,
-        findings: &[Finding],
-        choices: &Choices,
+        due: &[(&Finding, Source<'_>)],
+        without: &BTreeSet<String>,
     ) -> Result<Option<String>, Error> {
-        let due = Vec::from_iter(
-            findings.iter().filter_map(|finding| Some((&finding.row, choices.source(finding)?))),
-        );
         if due.is_empty() {
             return Ok(None);
         }
@@ -128,11 +128,13 @@ impl Service {
         let members = replica.membership.clone();
         let pass = Pass::start(node, view.applied()?.0.term);
         let mut ownership = scanning(view, move |view| Ownership::read(view, &members)).await??;
-        for (row, source) in due.iter().take(PER_ROUND) {
+        store::require_supported(node, &kind::REASSIGN.to_le_bytes())?;
+        let mut targets = Vec::new();
+        for (Finding { row, .. }, source) in due {
             if let Some(why) = too_early(node, row)? {
                 return Ok(Some(why));
             }
-            if live.contains(&row.owner) && choices.without.contains(&row.owner.node) {
+            if live.contains(&row.owner) && without.contains(&row.owner.node) {
                 let name = &row.owner.node;
                 return Err(Error::conflict(format!(
                     "{name} still runs, so its partitions are not lost; see `holdfast health`"
@@ -140,56 +142,64 @@ impl Service {
             }
             let target = new_owner(row, *source, &live, &ownership)?;
             *ownership.owned.entry(target.clone()).or_default() += 1;
-            let audit =
-                self.audit(cx, [format!("repair {} on {}", row.stamp.name, target.node).into()]);
-            let to = SetTarget { of: partition_ref(row), placed: row.stamp.incarnation, target };
-            let result = store::propose_in(
-                node,
-                &pass,
-                &Proposal::Reassign(Reassign { to, forced: true }),
-                None,
-            )
-            .await;
-            audit.finish_command(&result);
-            // After a concurrent change of the partition, the next round decides again.
-            if let Err(why) = move_number(result?.1) {
-                return Ok(Some(why.message));
+            targets.push(target);
+        }
+        for ((finding, source), target) in due.iter().zip(targets).take(PER_ROUND) {
+            if let Some(why) = self.continue_on(cx, view, &pass, (finding, *source), target).await?
+            {
+                return Ok(Some(why));
             }
         }
         Ok((due.len() > PER_ROUND)
             .then(|| format!("partitions left to repair: {}", due.len() - PER_ROUND)))
     }
 
-    /// Lets the partitions on these lost volumes continue from their best copies. Returns `None` once only those without
-    /// any copy are left.
-    pub(super) async fn rescue(
+    /// Stores the decision about one partition, and carries it out. Returns why the next round must decide again.
+    async fn continue_on(
         &self,
         cx: &Context,
-        lost: &str,
-        volumes: &BTreeSet<String>,
+        view: &Reader,
+        pass: &Pass,
+        (finding, source): (&Finding, Source<'_>),
+        target: Owner,
     ) -> Result<Option<String>, Error> {
-        // Without this entry, no member can adopt a copy.
-        if store::require_supported(&self.node, &kind::REASSIGN.to_le_bytes()).is_err() {
-            return Ok(None);
+        let row = &finding.row;
+        let from = match source {
+            Source::Copy(copy) => Some(copy),
+            Source::EmptyOn(_) | Source::Empty => None,
+        };
+        let audit =
+            self.audit(cx, [format!("repair {} on {}", row.stamp.name, target.node).into()]);
+        let decided = decide(&self.node, view, &row.stamp.name, from, &finding.judgement).await;
+        let stays = from.is_some() && from == finding.served.as_ref();
+        if stays || decided.is_err() {
+            audit.finish_command(&decided);
+            return decided.map(|_| None);
         }
-        let choices = Choices { accepts_loss: true, ..Choices::default() };
-        let view = newest_view(&self.node, None).await?;
-        let census = census::take(&self.node, None).await?;
-        if let Some(why) = census.awaits(lost) {
-            return Ok(Some(why));
-        }
-        let mut findings = census::plan(&view, census, &choices).await?.findings;
-        findings.retain(|finding| {
-            finding.best().is_some() && volumes.contains(&finding.row.owner.volume.to_string())
-        });
-        if let Some(finding) = findings.iter().find(|finding| finding.verdict == Verdict::Conflict)
-        {
-            let name = &finding.row.stamp.name;
-            return Err(Error::conflict(format!(
-                "the copies of {name} conflict; choose one with `holdfast partition repair`"
-            )));
-        }
-        self.reassign(cx, &view, &findings, &choices).await
+        let to = SetTarget { of: partition_ref(row), placed: row.stamp.incarnation, target };
+        let proposal = Proposal::Reassign(Reassign { to, forced: true });
+        let result = store::propose_in(&self.node, pass, &proposal, None).await;
+        audit.finish_command(&result);
+        Ok(move_number(result?.1).err().map(|why| why.message))
+    }
+}
+
+/// Stores that a partition continues from this copy, and without the others that the operator has seen.
+async fn decide(
+    node: &Node,
+    view: &Reader,
+    partition: &str,
+    from: Option<&PartitionCopy>,
+    seen: &Judgement,
+) -> Result<(LogId, Answer), Error> {
+    let name = partition.to_owned();
+    let earlier = reading(view, move |view| Decision::read(view, &name)).await??;
+    let listed = seen.copies.iter().map(PartitionCopy::number);
+    let value = earlier.choosing(from.map(PartitionCopy::number), listed).encode();
+    let command = Command::KvPut { key: Decision::key(partition).into(), value };
+    match store::propose(node, &command, None).await? {
+        stored @ (_, Answer::KvStored) => Ok(stored),
+        (_, other) => Err(Error::unexpected(&other)),
     }
 }
 
@@ -201,15 +211,15 @@ fn new_owner(
     ownership: &Ownership,
 ) -> Result<Owner, Error> {
     let name = &row.stamp.name;
+    let running = |node: &str| {
+        let owner = live.iter().find(|owner| owner.node == node).cloned();
+        owner.ok_or_else(|| {
+            Error::unavailable(format!("{name} continues on {node}, which must be a running voter"))
+        })
+    };
     match source {
-        Source::CopyOn(node) | Source::EmptyOn(node) => {
-            let owner = live.iter().find(|owner| owner.node == node).cloned();
-            owner.ok_or_else(|| {
-                Error::unavailable(format!(
-                    "{name} continues on {node}, which must be a running voter"
-                ))
-            })
-        }
+        Source::Copy(copy) => running(&copy.node),
+        Source::EmptyOn(node) => running(node),
         Source::Empty => {
             let cost =
                 |owner: &Owner| (owner.node != row.owner.node, ownership.owned_by(&owner.node));

@@ -15,7 +15,8 @@ use serde_json::Value;
 pub(super) struct RepairArgs {
     #[command(flatten)]
     plan: PlanArgs,
-    /// Continue this partition from the copy on this node, such as orders/0=n2
+    /// Continue this partition from the copy on this node, such as orders/0=n2. If the node has several, add the
+    /// placement, as in n2@57
     #[arg(long = "use", value_name = "PARTITION=NODE", value_delimiter = ',', value_parser = parse_choice)]
     choices: Vec<(String, String)>,
     /// Bring back this topic, which is newer than the restored metadata. It gets the default settings
@@ -57,7 +58,7 @@ pub(super) async fn run(args: RepairArgs) -> Result<(), Failure> {
     if !client.json {
         print_line(&render(&plan));
     }
-    let has_work = has_work(&plan);
+    let has_work = has_work(&plan, &args);
     if has_work && !args.plan.dry_run {
         if !args.plan.yes && !is_agreed()? {
             return Err(Failure::check("nothing was changed"));
@@ -76,7 +77,12 @@ pub(super) async fn run(args: RepairArgs) -> Result<(), Failure> {
     } else if !(has_work && args.plan.dry_run) {
         super::health::print_step(&plan["next_step"]);
     }
-    Ok(())
+    let is_repaired = rows(&plan, "partitions").chain(rows(&plan, "topics")).next().is_none()
+        && plan["namesakes"].as_object().is_none_or(serde_json::Map::is_empty);
+    match is_repaired || args.plan.dry_run {
+        true => Ok(()),
+        false => Err(Failure::check("some partitions still need a decision")),
+    }
 }
 
 /// Rejects a plan that lacks a member's copies, and a choice that would have no effect.
@@ -93,10 +99,11 @@ fn check_choices(args: &RepairArgs, plan: &Value) -> Result<(), Failure> {
         match rows(plan, "partitions").find(|row| row["partition"] == *partition) {
             Some(row) if row["repairs"] == false => {
                 return rejected(format!(
-                    "{node} has no records of {partition}; --accept-loss starts it there empty"
+                    "{node} has no records of {partition}; --dry-run lists the copies, and --accept-loss starts it \
+                     on a node empty"
                 ));
             }
-            None if rows(plan, "topics").all(|row| row["holders"][partition] != *node) => {
+            None if !is_revived_on(plan, partition, node) => {
                 idle.push(format!("{partition} needs no repair, or does not exist"));
             }
             _ => {}
@@ -109,7 +116,7 @@ fn check_choices(args: &RepairArgs, plan: &Value) -> Result<(), Failure> {
     {
         idle.push(format!("no member has unused records of {topic}, or a topic has its name now"));
     }
-    if !idle.is_empty() && !has_work(plan) {
+    if !idle.is_empty() && !has_work(plan, args) {
         return rejected(idle.join("; "));
     }
     // An interrupted command may have done these.
@@ -117,14 +124,26 @@ fn check_choices(args: &RepairArgs, plan: &Value) -> Result<(), Failure> {
     Ok(())
 }
 
-fn has_work(plan: &Value) -> bool {
+/// True if the choice names a copy of a partition that is newer than the metadata.
+fn is_revived_on(plan: &Value, partition: &str, choice: &str) -> bool {
+    let is_named = |copy: &Value| {
+        copy["node"] == choice || format!("{}@{}", text(&copy["node"]), copy["placed"]) == choice
+    };
+    rows(plan, "topics").any(|row| {
+        row["holders"][partition] == choice || rows(&row["copies"], partition).any(is_named)
+    })
+}
+
+fn has_work(plan: &Value, args: &RepairArgs) -> bool {
     rows(plan, "partitions").chain(rows(plan, "topics")).any(|row| row["repairs"] == true)
+        || args.choices.iter().any(|(partition, node)| is_revived_on(plan, partition, node))
 }
 
 fn render(plan: &Value) -> String {
     let mut lines = vec![["PARTITION", "OWNER", "COPIES", "ACTION"].map(str::to_owned).to_vec()];
     for row in rows(plan, "partitions") {
-        let copies = Vec::from_iter(rows(row, "copies").map(describe_copy));
+        let absent = rows(row, "absent").map(|placed| format!("?@{placed} (not found)"));
+        let copies = Vec::from_iter(rows(row, "copies").map(describe_copy).chain(absent));
         let copies = if copies.is_empty() { "none".to_owned() } else { copies.join(", ") };
         lines.push(vec![text(&row["partition"]), text(&row["owner"]), copies, action(row)]);
     }
@@ -134,8 +153,19 @@ fn render(plan: &Value) -> String {
             false => "none: newer than the metadata, and needs --topic".to_owned(),
         };
         for (partition, node) in row["holders"].as_object().into_iter().flatten() {
-            lines.push(vec![partition.clone(), "-".to_owned(), text(node), action.clone()]);
+            let copies = Vec::from_iter(rows(&row["copies"], partition).map(describe_copy));
+            let copies = if copies.is_empty() { text(node) } else { copies.join(", ") };
+            let action = match rows(row, "undecided").any(|it| it == partition) {
+                true => "none: newer than the metadata; choose with --use".to_owned(),
+                false => action.clone(),
+            };
+            lines.push(vec![partition.clone(), "-".to_owned(), copies, action]);
         }
+    }
+    for topic in plan["namesakes"].as_object().into_iter().flat_map(|all| all.keys()) {
+        let nodes = Vec::from_iter(rows(&plan["namesakes"], topic).map(text)).join(", ");
+        let action = "none: these copies belong to another topic of this name".to_owned();
+        lines.push(vec![format!("{topic}/*"), "-".to_owned(), nodes, action]);
     }
     lines.iter_mut().flatten().for_each(|cell| *cell = shown(cell.as_bytes(), false));
     if lines.len() == 1 { "no partition needs a repair".to_owned() } else { table(&lines) }
@@ -143,7 +173,9 @@ fn render(plan: &Value) -> String {
 
 fn describe_copy(copy: &Value) -> String {
     let records = copy["records"].as_u64().map(|count| format!(", length {count}"));
-    format!("{} (placed {}{})", text(&copy["node"]), copy["placed"], records.unwrap_or_default())
+    // An earlier release reports no state.
+    let state = copy["state"].as_str().unwrap_or("unknown");
+    format!("{}@{} ({state}{})", text(&copy["node"]), copy["placed"], records.unwrap_or_default())
 }
 
 fn action(row: &Value) -> String {
@@ -152,7 +184,7 @@ fn action(row: &Value) -> String {
         (true, Some(node)) if is_lost => format!("continue on {node}, whose copy MAY LACK RECORDS"),
         (true, Some(node)) => format!("adopt the copy on {node}"),
         (true, None) => "start EMPTY".to_owned(),
-        (false, _) if is_lost => "none: the owner's copy was not found".to_owned(),
+        (false, _) if is_lost => "none: the newest copy may be missing".to_owned(),
         (false, _) => "none: choose with --use".to_owned(),
     }
 }

@@ -229,15 +229,8 @@ impl Facts {
             .values()
             .flat_map(|revival| revival.holders.values())
             .map(String::as_str);
-        let longer = self.plan.longer_copies.values().map(String::as_str);
         let needed = BTreeSet::from_iter(
-            self.plan
-                .findings
-                .iter()
-                .filter_map(Finding::best)
-                .chain(stranded)
-                .chain(revived)
-                .chain(longer),
+            self.plan.findings.iter().filter_map(Finding::best).chain(stranded).chain(revived),
         );
         let learners = self.names(|id| !self.membership.is_voter(id));
         learners
@@ -260,7 +253,7 @@ impl Facts {
 /// The part of [`next_step`] that follows from the plan of a repair.
 #[must_use]
 pub fn for_partitions(plan: &Plan) -> Option<NextStep> {
-    let with = |verdict| plan.findings.iter().filter(move |finding| finding.verdict == verdict);
+    let with = |verdict| plan.findings.iter().filter(move |finding| finding.verdict() == verdict);
     if let Some((name, why)) = plan.silent.first_key_value() {
         return Some(NextStep::Wait(format!("{name} has not listed its partitions ({why})")));
     }
@@ -284,9 +277,6 @@ pub fn for_partitions(plan: &Plan) -> Option<NextStep> {
     if let Some(finding) = with(Verdict::Conflict).next() {
         let node = finding.best().unwrap_or(&finding.row.owner.node).to_owned();
         return Some(NextStep::Choose { partition: finding.row.stamp.name.clone(), node });
-    }
-    if let Some((partition, node)) = plan.longer_copies.first_key_value() {
-        return Some(NextStep::Reconsider { partition: partition.clone(), node: node.clone() });
     }
     let (node, directories) = plan.quarantined.first_key_value()?;
     Some(NextStep::Archive {

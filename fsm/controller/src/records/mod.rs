@@ -10,14 +10,17 @@
 //! | `removed` | [`Removed`] |
 //! | `changes` | [`MemberGoals`] |
 //! | `partitions` | [`PartitionGoals`] |
+//! | `repairs/` | the [`Decision`] of each repaired partition |
 //! | `brokers/` | [`brokers::Registration`] and its lease |
 
 pub mod brokers;
+mod decisions;
 mod goals;
 mod member_goals;
 mod members;
 mod rules;
 
+pub use decisions::Decision;
 pub use goals::{Drain, PartitionGoals, Revival};
 pub use member_goals::{MemberGoal, MemberGoals, Verb};
 pub use members::{Removed, Replaced};

@@ -3,7 +3,6 @@
 //! Invariant: a partition continues from less than the best known copy only if the operator has named it.
 
 use super::{Finding, PartitionCopy, Verdict};
-use holdfast_fsm::records::Assignment;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The decisions.
@@ -11,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Choices {
     /// The silent members whose copies are left out.
     pub without: BTreeSet<String>,
-    /// The node on which a partition continues, by the partition's name.
+    /// Where a partition continues, by the partition's name. `n2` means the best copy on that node, and `n2@57` that
+    /// of one placement.
     pub nodes: BTreeMap<String, String>,
     /// The topics to revive.
     pub topics: BTreeSet<String>,
@@ -23,8 +23,8 @@ pub struct Choices {
 /// Where a partition continues.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Source<'a> {
-    /// On this node, from its copy.
-    CopyOn(&'a str),
+    /// From this copy.
+    Copy(&'a PartitionCopy),
     /// On this node, without records.
     EmptyOn(&'a str),
     /// On any node, without records.
@@ -32,23 +32,41 @@ pub enum Source<'a> {
 }
 
 impl Choices {
-    /// True if the operator gives up a working copy for that of another node.
-    pub(super) fn replaces(&self, row: &Assignment, copies: &[PartitionCopy]) -> bool {
-        let chosen = self.nodes.get(&row.stamp.name).filter(|node| **node != row.owner.node);
-        self.accepts_loss
-            && copies.iter().any(|copy| Some(&copy.node) == chosen && copy.has_records())
+    /// The copy that the operator has named for a partition, among copies that have the best first.
+    #[must_use]
+    pub fn named<'a>(
+        &self,
+        partition: &str,
+        copies: &'a [PartitionCopy],
+    ) -> Option<&'a PartitionCopy> {
+        let choice = self.nodes.get(partition)?;
+        copies.iter().find(|copy| {
+            *choice == copy.node || *choice == format!("{}@{}", copy.node, copy.number())
+        })
     }
 
     /// Returns `None` if the partition must wait for a decision.
     #[must_use]
     pub fn source<'a>(&'a self, finding: &'a Finding) -> Option<Source<'a>> {
-        let best = finding.best().map_or(Source::Empty, Source::CopyOn);
-        match (self.nodes.get(&finding.row.stamp.name), finding.verdict) {
-            (Some(node), _) if finding.has_copy_on(node) => Some(Source::CopyOn(node)),
-            (Some(node), _) => self.accepts_loss.then_some(Source::EmptyOn(node)),
-            (None, Verdict::Adopt) => Some(best),
-            (None, Verdict::Lost) => (self.accepts_loss && self.nodes.is_empty()).then_some(best),
-            (None, Verdict::Conflict) => None,
+        let name = &finding.row.stamp.name;
+        let copies = &finding.judgement.copies;
+        if let Some(choice) = self.nodes.get(name) {
+            let copy = self.named(name, copies);
+            let is_empty = !copy.is_some_and(PartitionCopy::has_records);
+            let is_served = copy.is_some() && copy == finding.served.as_ref();
+            return match copy {
+                _ if is_empty && !is_served && !self.accepts_loss => None,
+                Some(copy) => Some(Source::Copy(copy)),
+                None => (!choice.contains('@')).then_some(Source::EmptyOn(choice)),
+            };
+        }
+        let best = copies.first();
+        match finding.judgement.verdict {
+            Verdict::Adopt => best.map(Source::Copy),
+            Verdict::Lost if self.accepts_loss && self.nodes.is_empty() => Some(
+                finding.best_copy().or(finding.served.as_ref()).map_or(Source::Empty, Source::Copy),
+            ),
+            Verdict::Lost | Verdict::Conflict => None,
         }
     }
 }

@@ -1,191 +1,174 @@
 //! Decides from which copy one partition continues.
 //!
-//! A restored state is a stale replica: the lost history may have moved the partition any number of times. The copies
-//! are the only evidence of that. Invariant: a copy is adopted without a question only if no other may have more records.
+//! A restored state is a stale replica: the lost history may have moved the partition any number of times. The
+//! [stored histories](CopyHistory) of the copies are the only evidence of that. Invariant: a copy is used without a
+//! question only if they prove that it is the last one, and that it has the records of all others.
+//!
+//! The *newest* copy is the opened one with the latest placement.
+//!
+//! | the newest copy | other copies with records | verdict |
+//! |---|---|---|
+//! | is the last, and is served | are all contained in it | none |
+//! | is the last, and is not served | are all contained in it | adopt |
+//! | is the last | are not all contained in it | conflict |
+//! | is not known to be the last | include one that may be the last | conflict |
+//! | is not known to be the last | include no such copy | lost |
 
-use holdfast_fsm::records::{Assignment, Stamp};
-use serde::{Deserialize, Serialize};
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
-/// The state epoch and the incarnation of a stamp. A later placement has a greater age.
-pub type Age = (u64, u64);
-
-/// Returns the age of a stamp.
-#[must_use]
-pub const fn age(stamp: &Stamp) -> Age {
-    (stamp.epoch, stamp.incarnation)
-}
-
-/// A partition directory, as its node reports it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PartitionCopy {
-    /// The node that has it.
-    pub node: String,
-    /// The name of the topic.
-    pub topic: String,
-    /// Which topic of that name it belongs to.
-    pub topic_age: Age,
-    /// The number of the partition.
-    pub partition: u32,
-    /// The placement that it was created for.
-    pub placed: Age,
-    /// The number of records, if the node can count them. Zero means that it certainly has none.
-    pub length: Option<u64>,
-    /// A later placement has taken over from it.
-    pub has_moved: bool,
-    /// Its topic was deleted, or its move was aborted.
-    pub is_discarded: bool,
-}
-
-impl PartitionCopy {
-    pub(super) fn has_records(&self) -> bool {
-        self.length != Some(0)
-    }
-
-    fn is_longer_than(&self, other: &Self) -> bool {
-        self.length.zip(other.length).is_some_and(|(own, others)| own > others)
-    }
-
-    /// A copy that has moved on gave all its records to a later one, unless their lengths show otherwise.
-    pub(super) fn may_exceed(&self, other: &Self) -> bool {
-        self.length.zip(other.length).map_or(!self.has_moved, |(own, others)| own > others)
-    }
-}
+use super::copies::{Age, PartitionCopy};
+use holdfast_partitions::plane::{CopyHistory, Stage};
+use std::collections::BTreeSet;
 
 /// What a partition needs.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The best copy is the newest, and has the records of the others.
+    /// The best copy is the last one, and has the records of the others.
     Adopt,
-    /// Several copies may have records that the others lack.
+    /// Several copies may have records that the others lack, or one lacks its history.
     Conflict,
-    /// No node has the newest copy. Any that remain are older, or may be incomplete.
+    /// No node is known to have the last copy. Any that remain are older, or may be incomplete.
     Lost,
 }
 
-/// What the owner of a partition reports.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum OwnersCopy<'a> {
-    /// It uses this copy.
-    Served(&'a PartitionCopy),
-    /// It has no copy that it can use.
-    Missing,
-    /// No member has its disk.
-    Unreachable,
-}
-
-/// Judges the copies of a partition in the state epoch `epoch`.
-/// Returns `None` if the partition needs nothing. Otherwise also returns each node's candidate, with the best first.
-#[must_use]
-pub fn judge(
-    row: &Assignment,
-    epoch: u64,
-    owners: OwnersCopy<'_>,
-    copies: &[PartitionCopy],
-) -> Option<(Verdict, Vec<PartitionCopy>)> {
-    let history = History { row, epoch };
-    let mut candidates = candidates(copies);
-    candidates.sort_by_key(|copy| history.has_given_up(copy));
-    if let OwnersCopy::Served(served) = owners {
-        candidates.retain(|copy| copy.node == served.node || history.is_unaccounted(copy, served));
-        if !candidates.iter().any(|copy| history.is_unaccounted(copy, served)) {
-            return None;
-        }
-        // A node continues from its newest copy, so choosing the owner would replace the served copy with a shorter one.
-        if candidates.iter().any(|copy| copy.node == served.node && served.is_longer_than(copy)) {
-            return None;
-        }
-        if served.has_records() {
-            return Some((Verdict::Conflict, candidates));
-        }
-    }
-    // Without this evidence, a later copy may be the target of a move that was never completed.
-    let has_owner_moved = owners == OwnersCopy::Missing
-        || copies.iter().any(|copy| copy.placed >= age(&row.stamp) && copy.has_moved);
-    let is_served_empty = matches!(owners, OwnersCopy::Served(_));
-    let may_be_last =
-        |copy: &&PartitionCopy| is_served_empty || history.may_be_last(copy, has_owner_moved);
-    let newest =
-        candidates.iter().filter(may_be_last).max_by_key(|copy| (!copy.is_discarded, copy.placed));
-    let Some(newest) = newest.cloned() else { return Some((Verdict::Lost, candidates)) };
-    let disputes = |other: &PartitionCopy| {
-        let is_later_owner = other.placed > newest.placed && other.has_moved;
-        *other != newest
-            && !history.has_given_up(other)
-            && (is_later_owner || other.may_exceed(&newest))
-    };
-    if candidates.iter().any(disputes) {
-        return Some((Verdict::Conflict, candidates));
-    }
-    candidates.sort_by_key(|copy| *copy != newest);
-    Some((Verdict::Adopt, candidates))
-}
-
-/// Another node whose copy has more records than the served one. It may have returned after a repair.
-#[must_use]
-pub fn longer_copy_on(served: &PartitionCopy, copies: &[PartitionCopy]) -> Option<String> {
-    let is_longer = |copy: &PartitionCopy| {
-        let is_open = !copy.has_moved && !copy.is_discarded;
-        copy.node != served.node && is_open && copy.is_longer_than(served)
-    };
-    candidates(copies).into_iter().find(is_longer).map(|copy| copy.node)
-}
-
-/// The copy from which each node would continue, which is its newest with records. The longest comes first.
-/// If a length is unknown, that is probably the oldest which is still open, because a move fills the later one.
-pub(super) fn candidates(copies: &[PartitionCopy]) -> Vec<PartitionCopy> {
-    let mut all = Vec::from_iter(copies.iter().filter(|copy| copy.has_records()));
-    all.sort_by_key(|copy| copy.placed);
-    let by_node = BTreeMap::from_iter(all.into_iter().map(|copy| (&copy.node, copy)));
-    let mut all = Vec::from_iter(by_node.into_values().cloned());
-    let are_counted = all.iter().all(|copy| copy.length.is_some());
-    all.sort_by_key(|copy| {
-        let if_open = (!copy.has_moved).then_some(Reverse(copy.placed));
-        (copy.length.filter(|_| are_counted), !copy.is_discarded, if_open, copy.placed)
-    });
-    all.reverse();
-    all
-}
-
 /// What the metadata knows about a partition.
-struct History<'a> {
-    row: &'a Assignment,
-    epoch: u64,
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Basis<'a> {
+    /// The current state epoch.
+    pub(super) epoch: u64,
+    /// Its placement. It is zero for a partition that the metadata lacks.
+    pub(super) placed: Age,
+    /// The last forced move.
+    pub(super) forced_at: Option<u64>,
+    /// The copy that its owner uses.
+    pub(super) served: Option<&'a PartitionCopy>,
+    /// The placements that a repair has listed, and continued without.
+    pub(super) settled: &'a BTreeSet<u64>,
 }
 
-impl History<'_> {
-    /// An operator has decided to continue without this copy.
-    fn has_given_up(&self, copy: &PartitionCopy) -> bool {
-        self.row.forced_at > Some(copy.placed.1)
+/// The result for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Judgement {
+    /// What it needs.
+    pub verdict: Verdict,
+    /// Every copy, with the best first.
+    pub copies: Vec<PartitionCopy>,
+    /// The placements that may have had newer records than every copy, and that no node reports.
+    pub absent: BTreeSet<u64>,
+}
+
+impl Basis<'_> {
+    /// The history of the copy that was created for the partition's placement. It has been opened, or may be.
+    pub(super) fn history_of_owner(&self, stored: Option<CopyHistory>) -> CopyHistory {
+        let opened = Stage::Opened { successor: None };
+        let shown = CopyHistory { stage: opened, forced_at: self.forced_at, epoch: self.epoch };
+        stored.filter(|it| matches!(it.stage, Stage::Opened { .. })).unwrap_or(shown)
     }
 
-    const fn predates_restore(&self, copy: &PartitionCopy) -> bool {
-        copy.placed.0 != self.epoch
+    /// Judges the copies of the partition. Returns `None` if it needs nothing.
+    pub(super) fn judge(&self, copies: &[PartitionCopy]) -> Option<Judgement> {
+        let evidence = Vec::from_iter(copies.iter().filter(|copy| !self.explains(copy)));
+        let newest = (evidence.iter().copied().filter(|copy| copy.was_opened()))
+            .max_by_key(|copy| (copy.placed, Some(*copy) == self.served));
+        let is_last = newest.is_some_and(|newest| self.is_last(newest, &evidence, copies));
+        let is_unaccounted = |copy: &&PartitionCopy| {
+            copy.has_records() && !newest.is_some_and(|it| it == *copy || contains(it, copy))
+        };
+        let mut others = evidence.iter().copied().filter(is_unaccounted);
+        let verdict = match is_last {
+            true if others.next().is_some() => Verdict::Conflict,
+            true if newest == self.served => return None,
+            true => Verdict::Adopt,
+            false if others.any(|copy| self.may_be_last(copy)) => Verdict::Conflict,
+            false => Verdict::Lost,
+        };
+        let mut judgement = self.listing(verdict, copies);
+        if verdict == Verdict::Adopt {
+            judgement.copies.sort_by_key(|copy| Some(copy) != newest);
+        }
+        if !is_last {
+            judgement.absent = self.absent(&evidence, copies, newest);
+        }
+        Some(judgement)
     }
 
-    fn is_target(&self, copy: &PartitionCopy) -> bool {
-        self.row.target.as_ref().is_some_and(|target| age(&target.stamp) == copy.placed)
+    /// Lists the copies for the operator. Their order only suggests a choice, so it may use their lengths.
+    pub(super) fn listing(&self, verdict: Verdict, copies: &[PartitionCopy]) -> Judgement {
+        let are_counted = copies.iter().all(|copy| copy.length.is_some());
+        let mut copies = copies.to_vec();
+        copies.sort_by_key(|copy| {
+            let is_given_up = self.settled.contains(&copy.number()) && copy.placed != self.placed;
+            let length = copy.length.filter(|_| are_counted);
+            let is_whole = copy.source().is_none() && !copy.is_discarded;
+            (copy.has_records(), !is_given_up, length, is_whole, !copy.has_moved, copy.placed)
+        });
+        copies.reverse();
+        Judgement { verdict, copies, absent: BTreeSet::new() }
     }
 
-    /// True if a copy may have been the last one that accepted records.
-    fn may_be_last(&self, copy: &PartitionCopy, has_owner_moved: bool) -> bool {
-        let placed = age(&self.row.stamp);
-        let is_later = copy.placed > placed && self.predates_restore(copy);
-        !copy.has_moved && (copy.placed == placed || is_later && has_owner_moved)
+    /// True if the metadata knows what became of a copy, so that it is no evidence of a lost history.
+    fn explains(&self, copy: &PartitionCopy) -> bool {
+        let is_of_ordinary_move = copy.placed.epoch == self.epoch
+            && self.forced_at <= Some(copy.number())
+            && !self.served.is_some_and(|served| exceeds(copy, served));
+        copy.placed != self.placed && (is_of_ordinary_move || self.settled.contains(&copy.number()))
     }
 
-    /// True if a copy of the lost history may have records that the served one has never received.
-    fn is_unaccounted(&self, copy: &PartitionCopy, served: &PartitionCopy) -> bool {
-        if copy == served || !self.predates_restore(copy) || self.has_given_up(copy) {
-            false
-        } else if self.is_target(copy) || copy.is_discarded {
-            served.length.is_some_and(|length| length == 0 || copy.length > Some(length))
-        } else {
-            let taken_over = self.row.length;
-            copy.placed >= served.placed
-                || copy.length.map_or(taken_over == 0, |length| length > taken_over)
+    /// True if no later placement has accepted records, and no forced move has dropped any.
+    fn is_last(
+        &self,
+        newest: &PartitionCopy,
+        evidence: &[&PartitionCopy],
+        copies: &[PartitionCopy],
+    ) -> bool {
+        let was_never_opened =
+            |target| copies.iter().any(|copy| copy.number() == target && copy.source().is_some());
+        // The metadata knows the end of each move in its own epoch, and a node serves no copy that left in another.
+        let is_tracked = newest.history.is_some_and(|it| it.epoch == self.epoch);
+        let has_stayed = Some(newest) == self.served
+            || !newest.has_moved && (is_tracked || newest.successor().is_none_or(was_never_opened));
+        let is_of_later_source = |copy: &&PartitionCopy| copy.source() > Some(newest.number());
+        has_stayed
+            && newest.placed >= self.placed
+            && newest.history.is_some_and(|it| it.forced_at == self.forced_at)
+            && !evidence.iter().any(is_of_later_source)
+    }
+
+    fn may_be_last(&self, copy: &PartitionCopy) -> bool {
+        copy.placed >= self.placed && !copy.has_moved && copy.source().is_none()
+    }
+
+    fn absent(
+        &self,
+        evidence: &[&PartitionCopy],
+        copies: &[PartitionCopy],
+        newest: Option<&PartitionCopy>,
+    ) -> BTreeSet<u64> {
+        let named = evidence.iter().filter_map(|copy| copy.source().or(copy.successor()));
+        let mut absent = BTreeSet::from_iter(named.chain([self.placed.incarnation]));
+        absent.retain(|number| *number > newest.map_or(0, PartitionCopy::number));
+        absent.retain(|number| copies.iter().all(|copy| copy.number() != *number));
+        absent
+    }
+}
+
+/// True if a copy was closed with more records than a later one has. A broker has then completed a move too early.
+fn exceeds(copy: &PartitionCopy, later: &PartitionCopy) -> bool {
+    let is_longer = copy.length.zip(later.length).is_some_and(|(own, theirs)| own > theirs);
+    is_longer && copy.has_moved && copy.placed < later.placed
+}
+
+/// True if an opened copy has every record of another, because only ordinary moves lie between them.
+fn contains(opened: &PartitionCopy, other: &PartitionCopy) -> bool {
+    let forced_at = opened.history.and_then(|history| history.forced_at);
+    let is_earlier = other.placed < opened.placed && !exceeds(other, opened);
+    match other.history {
+        Some(history) if history.forced_at != forced_at => false,
+        Some(CopyHistory { stage: Stage::Arriving { source }, .. }) => source <= opened.number(),
+        Some(_) => is_earlier && (other.has_moved || other.successor().is_some()),
+        // The placements of one epoch follow each other.
+        None => {
+            let is_of_same_line =
+                other.placed.epoch == opened.placed.epoch && forced_at <= Some(other.number());
+            is_earlier && is_of_same_line && (other.has_moved || other.is_discarded)
         }
     }
 }

@@ -12,7 +12,6 @@ mod placement;
 mod readiness;
 mod reaping;
 mod records;
-mod repair;
 mod retention;
 mod separation;
 mod takeover;

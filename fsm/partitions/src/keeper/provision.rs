@@ -55,7 +55,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     }
 
     /// Like [`Self::provide`]. For the copy of a revived topic, `origin_of` returns its stamp with the earlier topic,
-    /// whose directories it continues.
+    /// whose directories it continues. If a repair has chosen a copy, that stamp has the incarnation of its placement.
     #[doc(hidden)]
     pub fn provide_from(
         &self,
@@ -154,10 +154,15 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             (Some((_, true)), _) => Source::Adopt(Place::of(copy)),
             (_, None) => Source::Empty,
             // The placement starts without the previous owner's records, so it continues from any that are here.
-            (None, Some(0)) if !may_have_existed => related
-                .filter(|(it, _)| age(it) < age(copy) && !self.storage.is_unused(&Place::of(it)))
-                .max_by_key(|(it, _)| age(it))
-                .map_or(Source::Empty, |(it, _)| Source::Adopt(Place::of(it))),
+            (None, Some(0)) if !may_have_existed => {
+                let is_chosen = |it: &CopyStamp| it.placed.incarnation == origin.placed.incarnation;
+                related
+                    .map(|(it, _)| it)
+                    .filter(|it| age(it) < age(copy))
+                    .filter(|it| is_chosen(it) || !self.storage.is_unused(&Place::of(it)))
+                    .max_by_key(|it| (is_chosen(it), age(it)))
+                    .map_or(Source::Empty, |it| Source::Adopt(Place::of(it)))
+            }
             _ => Source::Lost,
         }
     }

@@ -4,16 +4,17 @@ use super::files::{self, Checksummed};
 use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::{PartitionStorage, Place, disk};
 use crate::guard::Keep;
-use crate::stamp::{CopyStamp, Stamp};
+use crate::stamp::{CopyStamp, Stamp, is_related};
 use holdfast_disk::tree::exists;
 use holdfast_disk::{Disk, DiskFile, Mode};
 
 impl CopyStamp {
-    /// True if this is `other` or an earlier copy of its partition. An import changes the cluster id, and an operator may
+    /// True if this is `other` or an earlier copy of its partition. An import changes the cluster id within its lineage, and an operator may
     /// have brought an earlier copy from another volume.
     pub(crate) fn has_partition_of(&self, other: &Self) -> bool {
         let [mine, theirs] = [self, other].map(|it| (it.placed.epoch, it.placed.incarnation));
         self.partition == other.partition
+            && is_related(self.cluster(), other.cluster())
             && (self.volume == other.volume || mine < theirs)
             && Stamp { cluster: other.cluster(), ..self.topic.clone() } == other.topic
     }
@@ -53,8 +54,8 @@ impl<D: Disk> PartitionStorage<D> {
             let is_trashed = !exists(&from.dir())?;
             let dir = if is_trashed { from.trash_dir() } else { from.dir() };
             let found = self.stamp_in(&dir)?;
-            let is_related = found.has_partition_of(new) || found.has_partition_of(origin);
-            if !is_related || dir != to && exists(&to)? {
+            let is_same = found.has_partition_of(new) || found.has_partition_of(origin);
+            if !is_same || dir != to && exists(&to)? {
                 return Err(Keep::Occupied);
             }
             if dir != to {

@@ -11,7 +11,7 @@ pub use copy::{KEPT, LocalCopy, State, kept};
 
 use crate::error::Error;
 use crate::node::Node;
-use crate::node::copy::{Length, RecordCounter, is_superseded, placements};
+use crate::node::copy::{Length, ReadAt, RecordCounter, placements};
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_host::clock;
@@ -186,26 +186,35 @@ impl<R: Records> Scanner<R> {
     /// Returns false if a copy cannot be used yet, usually because the node has not created its directory.
     async fn scan(&mut self) -> Result<bool, Error> {
         let (protocol, serves) = (Arc::clone(&self.protocol), self.serves);
-        let mut rows =
-            blocking(move || Ok(placements(&protocol.view, protocol.partitions.owner())?)).await?;
+        let read = move || {
+            Ok((
+                ReadAt::of(&protocol.view)?,
+                placements(&protocol.view, protocol.partitions.owner())?,
+            ))
+        };
+        let (at, mut rows) = blocking(read).await?;
         // A broker that still has the files of a missing directory open must not write to them.
         let report = self.protocol.node.report();
         rows.retain(|stamp, _| serves(&stamp.topic.name) && !report.has_lost(&stamp.placed));
         self.tasks.retain(|stamp, _| rows.contains_key(stamp));
         let mut is_complete = true;
         for (stamp, row) in rows {
-            if let Some(task) = self.tasks.get(&stamp) {
-                task.send_if_modified(|old| std::mem::replace(old, row.clone()) != row);
+            let task = self.tasks.get(&stamp);
+            if task.is_some_and(|task| *task.borrow() == row) {
+                continue;
+            }
+            if !self.record(&stamp, &row, at).await {
+                is_complete = false;
+                continue;
+            }
+            if let Some(task) = task {
+                task.send_replace(row);
                 continue;
             }
             let (protocol, copy) = (Arc::clone(&self.protocol), stamp.clone());
             let state = if row.stamp == stamp.placed { State::Paused } else { State::Arriving };
             let open = move || match protocol.partitions.plane().lease(&copy) {
                 Ok(lease) => {
-                    let epoch = protocol.view.held()?.state_epoch;
-                    if is_superseded(&protocol.node.config().data_dir, &copy, epoch) {
-                        return Ok(None);
-                    }
                     LocalCopy::open(&protocol.node, &protocol.partitions, copy, lease, state)
                         .map(Some)
                 }
@@ -225,6 +234,19 @@ impl<R: Records> Scanner<R> {
             }
         }
         Ok(is_complete)
+    }
+
+    /// Invariant: the task of a copy sees only placements that its history has recorded.
+    async fn record(&self, stamp: &CopyStamp, row: &Assignment, at: ReadAt) -> bool {
+        let partitions = self.protocol.partitions.clone();
+        let copy = stamp.clone();
+        let row = row.clone();
+        let record = move || partitions.record(&copy, &row, at).map_err(storage);
+        in_directory(&self.protocol.node, record).await.unwrap_or_else(|why| {
+            self.protocol
+                .report(&format!("cannot record the placement of {}", stamp.placed.name), &why);
+            false
+        })
     }
 }
 

@@ -3,9 +3,11 @@
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_fsm::{ReadError, View};
-use holdfast_log::{Disk, whole};
+use holdfast_log::{Disk, RealDisk, whole};
 pub(crate) use holdfast_partitions::plane::CLOSED_FILE as CLOSED;
-use holdfast_partitions::plane::Place;
+use holdfast_partitions::plane::{
+    CopyHistory, PartitionStorage, Place, PlaneError, Sighting, Stage,
+};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -73,9 +75,40 @@ pub fn exists(data_dir: &Path, place: &Place) -> bool {
     has_file(data_dir, place, STAMP)
 }
 
-/// True if a copy was closed in the history that a restore has lost. Another node then has its later records.
-pub fn is_superseded(data_dir: &Path, copy: &CopyStamp, state_epoch: u64) -> bool {
-    copy.placed.epoch != state_epoch && closed_length(data_dir, &Place::of(copy)) > Some(0)
+/// The state of the metadata before some placements were read.
+#[derive(Copy, Clone, Debug)]
+pub struct ReadAt {
+    /// The index of the last applied entry.
+    pub applied: u64,
+    /// The state epoch.
+    pub epoch: u64,
+}
+
+impl ReadAt {
+    /// The state now.
+    pub fn of(view: &View) -> Result<Self, ReadError> {
+        Ok(Self { applied: view.applied()?.0.index.0, epoch: view.held()?.state_epoch })
+    }
+}
+
+/// See [`Partitions::record`](super::Partitions::record).
+pub(super) fn record(
+    storage: &PartitionStorage<RealDisk>,
+    data_dir: &Path,
+    copy: &CopyStamp,
+    row: &Assignment,
+    ReadAt { applied, epoch }: ReadAt,
+) -> Result<bool, PlaneError> {
+    // An earlier release has recorded a move only by closing the copy.
+    if copy.placed.epoch != epoch && closed_length(data_dir, &Place::of(copy)) > Some(0) {
+        return Ok(false);
+    }
+    let stage = match row.stamp == copy.placed {
+        true => Stage::Opened { successor: row.target.as_ref().map(|it| it.stamp.incarnation) },
+        false => Stage::Arriving { source: row.stamp.incarnation },
+    };
+    let shown = CopyHistory { stage, forced_at: row.forced_at, epoch };
+    storage.record(copy, Sighting { shown, applied })
 }
 
 /// True if the directory of a copy contains this regular file.

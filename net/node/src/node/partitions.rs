@@ -1,12 +1,12 @@
 //! The directories of a node's partitions, as a broker in the same process uses them.
 
-use super::copy::{CLOSED, has_file, wanted};
+use super::copy::{CLOSED, ReadAt, has_file, record, wanted};
 use super::worker::NodeReconciler;
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_log::{RealDisk, whole};
 use holdfast_partitions::guard::{Claim, Keep, Permit};
-use holdfast_partitions::plane::{PartitionStorage, Place};
+use holdfast_partitions::plane::{PartitionStorage, Place, PlaneError};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,6 +37,21 @@ impl Partitions {
     #[must_use]
     pub fn copy_of(&self, row: &Assignment) -> Option<CopyStamp> {
         wanted(row, &self.me).next()
+    }
+
+    /// Records the placement of a copy before a broker may learn of it. Returns false if the copy must not be used,
+    /// because a history that a restore has lost went further.
+    ///
+    /// # Errors
+    /// The copy's history cannot be read or written.
+    #[doc(hidden)]
+    pub fn record(
+        &self,
+        copy: &CopyStamp,
+        row: &Assignment,
+        at: ReadAt,
+    ) -> Result<bool, PlaneError> {
+        record(self.plane(), self.reconciler.host().data_dir(), copy, row, at)
     }
 
     /// Returns the directory for a copy's records.

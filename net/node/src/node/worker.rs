@@ -10,7 +10,7 @@
 //! placements or topics change, and at least every ten seconds. It is repeated sooner if
 //! the leader's confirmation for a copy failed for a transient reason.
 
-use super::copy::{closed_length, placements};
+use super::copy::{ReadAt, closed_length, placements, record};
 use super::owners::{Presence, presence};
 use super::partitions::Partitions;
 use super::periodic::{Pause, Periodic};
@@ -19,10 +19,10 @@ use crate::node::{Node, Phase};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;
-use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::records::{Decision, PartitionGoals};
 use holdfast_env as env;
 use holdfast_env::Runtime;
-use holdfast_fsm::records::TableId;
+use holdfast_fsm::records::{Assignment, TableId};
 use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_host::clock;
 use holdfast_host::internal::LogLimiter;
@@ -462,18 +462,23 @@ impl Passes {
     fn provide(&mut self, creates: usize) -> Result<Shortfall, PassFailure> {
         let view = self.reconciler.metadata();
         // The pages are not one snapshot, so they are complete only up to this entry.
-        let applied = view.applied()?.0.index.0;
-        let wanted = placements(view, &self.me)?.into_iter().map(|(copy, row)| Wanted {
-            length: (row.stamp == copy.placed).then_some(row.length),
-            copy,
-        });
-        let (due, later): (Vec<_>, Vec<_>) =
-            wanted.partition(|it| it.copy.placed.incarnation <= applied);
-        // A revival is stored before its placements, so it is read after them.
+        let at = ReadAt::of(view)?;
+        let rows = placements(view, &self.me)?;
+        // A revival and a decision are stored before their placements, so they are read after them.
         let goals = PartitionGoals::read(view)?;
-        let mut result =
-            self.reconciler.provide_from(due, creates, &|copy| goals.origin_of(copy))?;
-        result.pending += later.len() as u64;
+        let decisions = Decision::read_all(view)?;
+        let origin_of = |copy: &CopyStamp| {
+            let mut origin = goals.origin_of(copy);
+            let chosen = decisions.get(&copy.placed.name).and_then(|decision| decision.from);
+            origin.placed.incarnation = chosen.unwrap_or(copy.placed.incarnation);
+            origin
+        };
+        let (due, unrecorded) = self.record(&rows, at);
+        let mut result = self.reconciler.provide_from(due, creates, &origin_of)?;
+        result.pending += unrecorded.pending;
+        result.lost.extend(unrecorded.lost);
+        let forgotten = self.reconciler.plane().forget_histories(rows.keys());
+        result.failed = result.failed.or(unrecorded.failed).or(forgotten.err());
         let lost = BTreeSet::from_iter(result.lost.drain(..).map(|copy| copy.placed));
         for placed in lost.difference(&self.report.lost) {
             tracing::error!("{}", missing_advice(&placed.name));
@@ -482,6 +487,36 @@ impl Passes {
             self.report.lost = Arc::new(lost);
         }
         Ok(result)
+    }
+
+    /// Records the placements, oldest first. Returns the copies that may be provided, and the others.
+    fn record(
+        &self,
+        rows: &BTreeMap<CopyStamp, Assignment>,
+        at: ReadAt,
+    ) -> (Vec<Wanted>, Shortfall) {
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by_key(|(copy, _)| copy.placed.incarnation);
+        let mut due = Vec::new();
+        let mut rest = Shortfall::default();
+        for (copy, row) in rows {
+            // The inventory takes every placement up to the newest that it is given for created.
+            if copy.placed.incarnation > at.applied || rest.failed.is_some() {
+                rest.pending += 1;
+                continue;
+            }
+            let length = (row.stamp == copy.placed).then_some(row.length);
+            match record(self.reconciler.plane(), self.reconciler.host().data_dir(), copy, row, at)
+            {
+                Ok(true) => due.push(Wanted { copy: copy.clone(), length }),
+                Ok(false) => rest.lost.extend(length.map(|_| copy.clone())),
+                Err(error) => {
+                    rest.pending += 1;
+                    rest.failed = Some(error);
+                }
+            }
+        }
+        (due, rest)
     }
 
     /// Sweeps the copies and updates the report.

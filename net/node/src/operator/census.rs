@@ -8,11 +8,12 @@ use futures_util::future::join_all;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::duty::membership::KnownPeer;
 use holdfast_controller::records::Verb;
-use holdfast_controller::repair::{Census, Choices, Holdings, PartitionCopy, Plan, Verdict, age};
+use holdfast_controller::repair::{Census, Choices, Holdings, PartitionCopy, Plan, age};
 use holdfast_fsm::View;
-use holdfast_fsm::records::{Assignment, CopyStamp, Owner, Stamp, VolumeId};
+use holdfast_fsm::records::{CopyStamp, Owner, Stamp, VolumeId};
 use holdfast_partitions::guard::Keep;
 use holdfast_partitions::plane::{Place, PlaneError};
+use holdfast_partitions::stamp::is_related;
 use hyper::{Method, StatusCode};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -40,8 +41,12 @@ impl Lister {
     fn list(&self, view: &View, partition: Option<&str>) -> Result<Holdings, Error> {
         let unreadable =
             |why: PlaneError| Error::unavailable(format!("cannot list the partitions: {why}"));
-        let is_wanted = |stamp: &CopyStamp| partition.is_none_or(|name| stamp.placed.name == name);
         let storage = self.partitions.plane();
+        // The directory of an unrelated cluster is never a copy, although it may have the same names and numbers.
+        let is_wanted = |stamp: &CopyStamp| {
+            is_related(stamp.cluster(), storage.volume().cluster)
+                && partition.is_none_or(|name| stamp.placed.name == name)
+        };
         let quarantined = BTreeSet::from_iter(self.node.partition_alarms().quarantined);
         let mut holdings = Holdings {
             volume: storage.volume().volume.to_string(),
@@ -54,16 +59,16 @@ impl Lister {
             let imported = Stamp { cluster: storage.volume().cluster, ..stamp.topic.clone() };
             let is_discarded =
                 view.tombstone(&stamp.topic)?.value.or(view.tombstone(&imported)?.value).is_some();
-            holdings
-                .copies
-                .push(PartitionCopy { is_discarded, ..self.describe(&stamp, &found.place.dir()) });
+            let copy = self.describe(&stamp, &found.place.dir()).map_err(unreadable)?;
+            holdings.copies.push(PartitionCopy { is_discarded, ..copy });
         }
         for trashed in storage.trashed().map_err(unreadable)? {
             let Some(stamp) = trashed.copy.map(readable).transpose()?.flatten().filter(is_wanted)
             else {
                 continue;
             };
-            let mut copy = self.describe(&stamp, &Place::of(&stamp).trash_dir());
+            let mut copy =
+                self.describe(&stamp, &Place::of(&stamp).trash_dir()).map_err(unreadable)?;
             copy.has_moved |= trashed.reason.is_ok_and(|reason| reason.has_moved());
             copy.is_discarded = !copy.has_moved;
             holdings.copies.push(copy);
@@ -71,11 +76,12 @@ impl Lister {
         Ok(holdings)
     }
 
-    fn describe(&self, stamp: &CopyStamp, directory: &str) -> PartitionCopy {
+    fn describe(&self, stamp: &CopyStamp, directory: &str) -> Result<PartitionCopy, PlaneError> {
         let directory = self.node.config.data_dir.join(directory);
         let closed_at = recorded_length(&directory);
-        let is_unused = self.partitions.plane().is_unused(&Place::of(stamp));
-        PartitionCopy {
+        let storage = self.partitions.plane();
+        let is_unused = storage.is_unused(&Place::of(stamp));
+        Ok(PartitionCopy {
             node: self.node.config.name.clone(),
             topic: stamp.topic.name.clone(),
             topic_age: age(&stamp.topic),
@@ -84,7 +90,9 @@ impl Lister {
             length: is_unused.then_some(0).or(closed_at).or_else(|| self.count(stamp, &directory)),
             has_moved: closed_at.is_some(),
             is_discarded: false,
-        }
+            made_on: (stamp.volume != storage.volume().volume).then(|| stamp.volume.to_string()),
+            history: storage.history(stamp)?,
+        })
     }
 
     fn count(&self, stamp: &CopyStamp, directory: &Path) -> Option<u64> {
@@ -202,29 +210,4 @@ pub async fn current_plan(node: &Arc<Node>, choices: &Choices) -> Result<(Reader
     let view = newest_view(node, None).await?;
     let plan = plan(&view, take(node, None).await?, choices).await?;
     Ok((view, plan))
-}
-
-/// Fails if another member has a better copy of a lost partition than the node `to`.
-pub async fn require_best_copy(node: &Arc<Node>, row: &Assignment, to: &str) -> Result<(), Error> {
-    let name = &row.stamp.name;
-    let epoch = open_view(node, true)?.held()?.state_epoch;
-    let census = take(node, Some(name)).await?;
-    if let Some(why) = census.awaits(&row.owner.node) {
-        return Err(Error::unavailable(why));
-    }
-    let finding = census.without_owner(row.clone(), epoch);
-    let Some((finding, better)) =
-        finding.as_ref().and_then(|finding| Some((finding, finding.better_than(to)?)))
-    else {
-        return Ok(());
-    };
-    let error = Error::conflict(format!(
-        "{better} has a better copy of {name} than {to}; `holdfast partition repair` shows all copies. To continue on {to} \
-         anyway, add `--use {name}={to} --accept-loss` to that command"
-    ));
-    Err(if finding.verdict == Verdict::Conflict {
-        error
-    } else {
-        error.with("best_copy_on", better)
-    })
 }

@@ -18,7 +18,8 @@ use serde::Deserialize;
 pub(super) struct RepairQuery {
     /// The silent members whose copies are left out, separated by commas.
     without: Option<String>,
-    /// The node on which each of these partitions continues, such as `orders/0=n2,orders/1=n3`.
+    /// The node on which each of these partitions continues, such as `orders/0=n2,orders/1=n3`. `n2@57` names
+    /// the copy of one placement.
     #[serde(rename = "use")]
     nodes: Option<String>,
     /// The topics to bring back, separated by commas.

@@ -2,11 +2,13 @@
 
 use crate::next_step::Advice;
 use holdfast_controller::next_step::{NextStep, for_partitions};
-use holdfast_controller::repair::{Choices, Finding, PartitionCopy, Plan, Source, Verdict};
+use holdfast_controller::repair::{
+    Choices, Finding, Newcomer, PartitionCopy, Plan, Source, Verdict,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The partition directories of one node. Members exchange this, and its fields may change between releases.
 #[derive(Serialize, JsonSchema)]
@@ -22,6 +24,8 @@ pub struct RepairPlan {
     partitions: Vec<PartitionRepair>,
     /// The topics with partitions that are newer than the metadata.
     topics: Vec<TopicRepair>,
+    /// The names that another topic has had since the backup, each with the nodes that have its records.
+    namesakes: BTreeMap<String, BTreeSet<String>>,
     next_step: Advice,
 }
 
@@ -36,8 +40,10 @@ struct PartitionRepair {
     repairs: bool,
     /// The node whose copy it would continue from; null if it would start empty, or wait.
     from: Option<String>,
-    /// The best copy comes first.
+    /// Every copy, with the best first.
     copies: Vec<FoundCopy>,
+    /// The placements that may have had newer records than every copy, and that no member reports.
+    absent: BTreeSet<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -47,6 +53,21 @@ struct FoundCopy {
     placed: u64,
     /// Null if the node cannot count them, because its broker runs in another process.
     records: Option<u64>,
+    /// `opened` for clients, `moved` to another placement, `partial` if it is the target of an unfinished move, or
+    /// `unknown` if it has no history.
+    state: &'static str,
+}
+
+impl FoundCopy {
+    fn of(copy: &PartitionCopy) -> Self {
+        let state = match copy.history {
+            _ if copy.source().is_some() => "partial",
+            _ if copy.has_moved => "moved",
+            Some(_) => "opened",
+            None => "unknown",
+        };
+        Self { node: copy.node.clone(), placed: copy.number(), records: copy.length, state }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -55,6 +76,10 @@ struct TopicRepair {
     partitions: u32,
     /// The node with the records of each partition that the metadata lacks. Any other starts empty.
     holders: BTreeMap<String, String>,
+    /// Every copy of each of those partitions, with the best first. Empty once the topic is being brought back.
+    copies: BTreeMap<String, Vec<FoundCopy>>,
+    /// The partitions whose copy must be chosen first.
+    undecided: Vec<String>,
     /// False unless the request names the topic.
     repairs: bool,
 }
@@ -70,15 +95,23 @@ pub struct Repaired {
 
 impl RepairPlan {
     pub(super) fn of(plan: &Plan, choices: &Choices) -> Self {
-        let topics = plan.revivals.iter().map(|(name, revival)| TopicRepair {
-            name: name.clone(),
-            partitions: revival.partitions,
-            holders: revival
-                .holders
-                .iter()
-                .map(|(number, node)| (format!("{name}/{number}"), node.clone()))
-                .collect(),
-            repairs: choices.topics.contains(name),
+        let topics = plan.revivals.iter().map(|(name, revival)| {
+            let partition = |number: &u32| format!("{name}/{number}");
+            let newcomers = plan.newcomers.get(name).into_iter().flatten();
+            let copies = |it: &Newcomer| it.judgement.copies.iter().map(FoundCopy::of).collect();
+            let undecided = newcomers.clone().filter(|(_, it)| it.chosen.is_none());
+            TopicRepair {
+                name: name.clone(),
+                partitions: revival.partitions,
+                holders: revival
+                    .holders
+                    .iter()
+                    .map(|(n, node)| (partition(n), node.clone()))
+                    .collect(),
+                copies: newcomers.map(|(n, it)| (partition(n), copies(it))).collect(),
+                undecided: undecided.map(|(n, _)| partition(n)).collect(),
+                repairs: choices.topics.contains(name),
+            }
         });
         Self {
             silent: plan.silent.clone(),
@@ -88,6 +121,7 @@ impl RepairPlan {
                 .map(|finding| PartitionRepair::of(finding, choices))
                 .collect(),
             topics: topics.collect(),
+            namesakes: plan.namesakes.clone(),
             next_step: for_partitions(plan).unwrap_or(NextStep::Nothing).into(),
         }
     }
@@ -96,25 +130,21 @@ impl RepairPlan {
 impl PartitionRepair {
     fn of(finding: &Finding, choices: &Choices) -> Self {
         let source = choices.source(finding);
-        let found = |copy: &PartitionCopy| FoundCopy {
-            node: copy.node.clone(),
-            placed: copy.placed.1,
-            records: copy.length,
-        };
         Self {
             partition: finding.row.stamp.name.clone(),
             owner: finding.row.owner.node.clone(),
-            verdict: match finding.verdict {
+            verdict: match finding.verdict() {
                 Verdict::Adopt => "adopt",
                 Verdict::Conflict => "conflict",
                 Verdict::Lost => "lost",
             },
             repairs: source.is_some(),
             from: match source {
-                Some(Source::CopyOn(node)) => Some(node.to_owned()),
+                Some(Source::Copy(copy)) => Some(copy.node.clone()),
                 _ => None,
             },
-            copies: finding.candidates.iter().map(found).collect(),
+            copies: finding.judgement.copies.iter().map(FoundCopy::of).collect(),
+            absent: finding.judgement.absent.clone(),
         }
     }
 }

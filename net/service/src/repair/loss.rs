@@ -1,0 +1,103 @@
+//! The commands that declare a disk lost. They go through the repair, which is the only gate for giving up records.
+
+use crate::{Context, Service};
+use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::repair::{Census, Choices, Plan, Verdict};
+use holdfast_fsm::command::kind;
+use holdfast_fsm::records::Assignment;
+use holdfast_node::error::Error;
+use holdfast_node::node::Node;
+use holdfast_node::operator::census;
+use holdfast_node::store::{self, Reader, newest_view, reading};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Takes a census, and fails unless it has every node that is not declared lost.
+async fn complete_census(
+    node: &Arc<Node>,
+    view: &Reader,
+    partition: Option<&str>,
+    lost: &str,
+) -> Result<Census, Error> {
+    let drains = reading(view, PartitionGoals::read).await??.draining;
+    let is_lost =
+        |name: &str| name == lost || drains.get(name).is_some_and(|it| !it.lost_disks.is_empty());
+    let census = census::take(node, partition).await?;
+    match census.silent.iter().find(|(name, _)| !is_lost(name)) {
+        Some((name, why)) => Err(Error::unavailable(format!(
+            "{name} may have a copy, but has not listed its partitions ({why}). Follow `holdfast health`. If it is \
+             lost too, use `holdfast partition repair --without {lost},{name}`"
+        ))),
+        None => Ok(census),
+    }
+}
+
+impl Service {
+    /// Lets a partition whose owner has lost it continue on the node `to`, unless another one has a better copy.
+    pub(crate) async fn continue_lost(
+        &self,
+        cx: &Context,
+        row: &Assignment,
+        to: &str,
+    ) -> Result<(), Error> {
+        let name = &row.stamp.name;
+        let view = newest_view(&self.node, None).await?;
+        let census = complete_census(&self.node, &view, Some(name), &row.owner.node).await?;
+        let owned = row.clone();
+        let finding =
+            reading(&view, move |view| Plan::of_partition(view, &census, owned.clone())).await??;
+        let finding = finding.ok_or_else(Error::busy)?;
+        if let Some(better) = finding.better_than(to) {
+            let error = Error::conflict(format!(
+                "{better} has a better copy of {name} than {to}; `holdfast partition repair` shows all copies. To continue on {to} \
+                 anyway, add `--use {name}={to} --accept-loss` to that command"
+            ));
+            return Err(match finding.verdict() {
+                Verdict::Conflict => error,
+                Verdict::Adopt | Verdict::Lost => error.with("best_copy_on", better),
+            });
+        }
+        let nodes = [(name.clone(), to.to_owned())].into();
+        let choices = Choices { nodes, accepts_loss: true, ..Choices::default() };
+        let source = choices.source(&finding).ok_or_else(Error::busy)?;
+        match self.reassign(cx, &view, &[(&finding, source)], &BTreeSet::new()).await? {
+            Some(why) => Err(Error::conflict(why)),
+            None => Ok(()),
+        }
+    }
+
+    /// Lets the partitions on these lost volumes continue from their best copies. Returns `None` once only those without
+    /// any copy are left.
+    pub(crate) async fn rescue(
+        &self,
+        cx: &Context,
+        lost: &str,
+        volumes: &BTreeSet<String>,
+    ) -> Result<Option<String>, Error> {
+        // Without this entry, no member can adopt a copy.
+        if store::require_supported(&self.node, &kind::REASSIGN.to_le_bytes()).is_err() {
+            return Ok(None);
+        }
+        let choices = Choices { accepts_loss: true, ..Choices::default() };
+        let view = newest_view(&self.node, None).await?;
+        let census = match complete_census(&self.node, &view, None, lost).await {
+            Ok(census) => census,
+            Err(why) => return Ok(Some(why.message)),
+        };
+        let mut findings = census::plan(&view, census, &choices).await?.findings;
+        findings.retain(|finding| {
+            finding.best().is_some() && volumes.contains(&finding.row.owner.volume.to_string())
+        });
+        let mut due = Vec::new();
+        for finding in &findings {
+            let name = &finding.row.stamp.name;
+            let source = choices.source(finding).ok_or_else(|| {
+                Error::conflict(format!(
+                    "the copies of {name} conflict; choose one with `holdfast partition repair`"
+                ))
+            })?;
+            due.push((finding, source));
+        }
+        self.reassign(cx, &view, &due, &BTreeSet::new()).await
+    }
+}
