@@ -223,3 +223,27 @@ fn corruption_at_a_start_reaches_the_log_the_metrics_and_health() {
         assert!(trio.stop_with_log(0).contains("alarm unreliable_disk"));
     }
 }
+
+#[test]
+fn an_invalid_record_of_goals_raises_an_alarm_and_is_not_overwritten() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    done(&run(&trio, "kv put _holdfast/partitions ?"));
+    done(&run(&trio, "cluster rules --rebalance-on-join on"));
+    done(&run(&trio, "topic create orders"));
+    assert!(last_words(&run(&trio, "node drain n3 --yes"), 1).contains("cannot be parsed"));
+    sleep(Duration::from_secs(3));
+    assert_eq!(done(&run(&trio, "partition list")).trim(), "no partitions");
+    for (key, line) in [("partitions", "node resume n3"), ("changes", "cluster cancel n3")] {
+        done(&run(&trio, &format!("kv put _holdfast/{key} ?")));
+        let remedy = format!("kv delete _holdfast/{key}");
+        eventually(key, || next_step(&trio, "resolve_alarm").contains(&remedy).then_some(()));
+        assert!(last_words(&run(&trio, line), 1).contains(&remedy));
+        assert_eq!(done(&run(&trio, &format!("kv get _holdfast/{key}"))).trim(), "?");
+        done(&run(&trio, &remedy));
+    }
+    eventually("an owner", || {
+        stdout(&run(&trio, "partition list")).contains("orders/0").then_some(())
+    });
+}

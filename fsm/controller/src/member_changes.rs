@@ -33,7 +33,10 @@ impl Duty for MemberChanges {
             return Ok(Action::Idle);
         }
         let expected = stored(cx.view, MemberGoals::KEY)?;
-        let recorded = MemberGoals::parse(expected.as_deref());
+        let parsed = MemberGoals::parse(expected.as_deref());
+        let Ok(recorded) = parsed.inspect_err(|invalid| invalid.report(cx)) else {
+            return Ok(Action::Idle);
+        };
         let open = recorded.clone().still_open(cx.view)?;
         let now = cx.observed.now;
         for goal in &open.0 {

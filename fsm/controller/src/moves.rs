@@ -127,7 +127,7 @@ impl Moves {
         let mut memory = std::mem::take(&mut self.memory);
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
         let placement_changes = cx.view.placement_changes();
-        let (stored, mut goals) = PartitionGoals::load(cx)?;
+        let Some((stored, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Action::Idle) };
         let voters = voters_to_rebalance(&goals, cx)?;
         if !goals.rebalance && !voters.is_subset(&goals.rebalanced) {
             (goals.rebalance, self.in_flight) = (true, Some(InFlight::VoterJoined));

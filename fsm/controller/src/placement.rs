@@ -154,7 +154,7 @@ fn pass(
     // Read after the topics, so that a topic that was created with its link is never seen without it.
     let parents = separation::parents(cx.view, &Rules::read(cx.view)?)?;
     let separation = read_locations(cx.view, &parents, unowned)?;
-    let (_, mut goals) = PartitionGoals::load(cx)?;
+    let Some((_, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Vec::new()) };
     goals.retain(&cx.observed.membership);
     let dead = brokers::dead(cx.view)?;
     let mut due = parents_first(unowned, &parents);

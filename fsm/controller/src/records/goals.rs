@@ -1,6 +1,6 @@
 //! An operator's goals for partition placement: nodes to drain, and an even spread.
 
-use super::{Codec, checked, stored};
+use super::{Codec, InvalidGoals, parse_goals, stored};
 use crate::Context;
 use bytes::Bytes;
 use holdfast_consensus::Membership;
@@ -91,25 +91,28 @@ impl PartitionGoals {
     /// The key of the record.
     pub const KEY: &str = "_holdfast/partitions";
 
-    /// Decodes the record. An absent or invalid record sets no goals.
-    #[must_use]
-    pub fn parse(stored: Option<&[u8]>) -> Self {
-        stored.and_then(|bytes| Self::decode(bytes).ok()).unwrap_or_default()
+    /// Decodes the record. An absent record sets no goals.
+    ///
+    /// # Errors
+    /// If the record is invalid.
+    pub fn parse(stored: Option<&[u8]>) -> Result<Self, InvalidGoals> {
+        parse_goals(Self::KEY, stored)
     }
 
-    /// Reads the goals from the local replica.
+    /// Reads the goals from the local replica. An invalid record shows none, so that the nodes keep serving their
+    /// partitions. The duties and the writers of the record must not use this.
     ///
     /// # Errors
     /// If the store cannot be read.
     pub fn read(view: &View) -> Result<Self, ReadError> {
-        Ok(Self::parse(stored(view, Self::KEY)?.as_deref()))
+        Ok(Self::parse(stored(view, Self::KEY)?.as_deref()).unwrap_or_default())
     }
 
-    /// Like [`PartitionGoals::read`], and also returns the stored bytes and warns if they are invalid.
-    pub(crate) fn load(cx: &mut Context<'_>) -> Result<(Option<Bytes>, Self), ReadError> {
-        let bytes = checked::<Self>(cx, Self::KEY, "holdfast node drain")?;
-        let goals = Self::parse(bytes.as_deref());
-        Ok((bytes, goals))
+    /// Returns the stored bytes and the goals. If the record is invalid, it warns and returns `None`.
+    pub(crate) fn load(cx: &mut Context<'_>) -> Result<Option<(Option<Bytes>, Self)>, ReadError> {
+        let bytes = stored(cx.view, Self::KEY)?;
+        let goals = Self::parse(bytes.as_deref()).inspect_err(|invalid| invalid.report(cx));
+        Ok(goals.ok().map(|goals| (bytes, goals)))
     }
 
     /// Drops the drains of nodes whose names now belong to other members.

@@ -3,7 +3,7 @@
 //! Invariant: a goal names its members by id, so it never applies to a later member with the same name. Only the nodes
 //! that a restore expects have no id yet.
 
-use super::{Codec, PartitionGoals, stored};
+use super::{Codec, InvalidGoals, PartitionGoals, parse_goals, stored};
 use holdfast_consensus::duty::membership::MembershipRequest;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_fsm::{ReadError, View};
@@ -144,18 +144,20 @@ impl MemberGoals {
     /// The key of the record.
     pub const KEY: &str = "_holdfast/changes";
 
-    /// Decodes the record. An absent or invalid record sets no goals.
-    #[must_use]
-    pub fn parse(stored: Option<&[u8]>) -> Self {
-        stored.and_then(|bytes| Self::decode(bytes).ok()).unwrap_or_default()
+    /// Decodes the record. An absent record sets no goals.
+    ///
+    /// # Errors
+    /// If the record is invalid.
+    pub fn parse(stored: Option<&[u8]>) -> Result<Self, InvalidGoals> {
+        parse_goals(Self::KEY, stored)
     }
 
-    /// Reads the open goals from the local replica.
+    /// Reads the open goals from the local replica. An invalid record shows none, so no step is taken for it.
     ///
     /// # Errors
     /// If the store cannot be read.
     pub fn read(view: &View) -> Result<Self, ReadError> {
-        Self::parse(stored(view, Self::KEY)?.as_deref()).still_open(view)
+        Self::parse(stored(view, Self::KEY)?.as_deref()).unwrap_or_default().still_open(view)
     }
 
     /// Drops the goals that were reached, or that a restore or the end of a drain has withdrawn.
@@ -164,11 +166,12 @@ impl MemberGoals {
             return Ok(self);
         }
         let header = view.held()?;
-        let partitions = PartitionGoals::read(view)?;
+        let partitions = PartitionGoals::parse(stored(view, PartitionGoals::KEY)?.as_deref()).ok();
+        let may_drain = |name: &str| partitions.as_ref().is_none_or(|goals| goals.drains(name));
         self.0.retain(|goal| {
             goal.epoch == header.state_epoch
                 && !goal.is_reached(&header.membership)
-                && (goal.verb != Verb::LeaveWhenDrained || partitions.drains(&goal.name))
+                && (goal.verb != Verb::LeaveWhenDrained || may_drain(&goal.name))
         });
         Ok(self)
     }

@@ -31,6 +31,7 @@ use bytes::Bytes;
 use holdfast_fsm::{ReadError, View};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::fmt;
 
 /// The encoding of a record.
 pub trait Codec: Serialize + DeserializeOwned {
@@ -51,6 +52,50 @@ pub trait Codec: Serialize + DeserializeOwned {
 /// Returns the bytes stored under a key.
 pub(crate) fn stored(view: &View, key: &str) -> Result<Option<Bytes>, ReadError> {
     Ok(view.kv_get(key.as_bytes())?.value.map(|row| row.value))
+}
+
+/// A record of goals that cannot be decoded. It is never overwritten, and the duties that depend on it stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidGoals {
+    key: &'static str,
+    why: String,
+}
+
+impl fmt::Display for InvalidGoals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { key, why } = self;
+        write!(
+            f,
+            "the key {key} cannot be parsed ({why}), so the changes that depend on it have stopped. If a newer build wrote \
+             it, upgrade this node. Otherwise save it with `holdfast kv get {key}`, run `holdfast kv delete {key}`, and \
+             repeat the commands that were in progress"
+        )
+    }
+}
+
+impl InvalidGoals {
+    /// Checks both records of goals.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn find(view: &View) -> Result<Option<Self>, ReadError> {
+        let partitions = PartitionGoals::parse(stored(view, PartitionGoals::KEY)?.as_deref());
+        let members = MemberGoals::parse(stored(view, MemberGoals::KEY)?.as_deref());
+        Ok(partitions.err().or(members.err()))
+    }
+
+    pub(crate) fn report(&self, cx: &mut Context<'_>) {
+        cx.notices.push(Notice::Persistent { subject: self.key, text: self.to_string() });
+    }
+}
+
+/// An absent record sets no goals.
+fn parse_goals<T: Codec + Default>(
+    key: &'static str,
+    stored: Option<&[u8]>,
+) -> Result<T, InvalidGoals> {
+    let decoded = stored.map_or_else(|| Ok(T::default()), T::decode);
+    decoded.map_err(|why| InvalidGoals { key, why: why.to_string() })
 }
 
 /// Like [`stored`], and warns if the record is invalid. `command` is the command that rewrites it.

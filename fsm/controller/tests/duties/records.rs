@@ -59,7 +59,8 @@ fn broker_registrations_keep_their_bytes() {
 fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
     use holdfast_controller::records::{Drain, PartitionGoals};
     assert_eq!(PartitionGoals::KEY, "_holdfast/partitions");
-    let mut goals = PartitionGoals::parse(Some(b"?"));
+    assert!(PartitionGoals::parse(Some(b"?")).is_err());
+    let mut goals = PartitionGoals::parse(None).unwrap();
     assert_golden(&goals, r#"{"draining":{},"rebalance":false}"#);
     let drain = Drain::of("n3", &crate::host::voters([3]), ["0f".to_owned()].into());
     goals.draining.insert("n3".into(), drain);
@@ -69,12 +70,12 @@ fn partition_goals_keep_their_bytes_and_the_fields_of_later_builds() {
         r#"{"draining":{"n3":{"member":"0000000000000003","lost_disks":["0f"]}},"rebalance":true}"#,
     );
     let rebalanced = r#"{"draining":{},"rebalance":false,"rebalanced":["0000000000000003"]}"#;
-    let parsed = PartitionGoals::parse(Some(rebalanced.as_bytes()));
+    let parsed = PartitionGoals::parse(Some(rebalanced.as_bytes())).unwrap();
     assert!(parsed.rebalanced.contains(&MemberId(3).to_string()));
     assert_golden(&parsed, rebalanced);
     let later = br#"{"z":{"b":1,"a":2},"moon":"full","draining":{"n1":{"why":"old","by":"me"}}}"#;
     assert_golden(
-        &PartitionGoals::parse(Some(later)),
+        &PartitionGoals::parse(Some(later)).unwrap(),
         r#"{"draining":{"n1":{"member":null,"lost_disks":[],"by":"me","why":"old"}},"rebalance":false,"moon":"full","z":{"a":2,"b":1}}"#,
     );
 }

@@ -52,6 +52,7 @@ impl Node {
     }
 
     /// An alarm for each node with partitions on an unreachable disk. Such a node cannot report them itself.
+    /// The same survey finds an invalid record of goals.
     pub async fn stranded_alarms(self: &Arc<Self>) -> Vec<Alarm> {
         let members = self.peers().me().membership.names;
         let peers = self.peers().acquaintances();
@@ -68,12 +69,13 @@ impl Node {
             }
             Alarm { kind: AlarmKind::Stranded, node, text }
         };
+        let other = |text| Alarm { kind: AlarmKind::Other, node: self.config.name.clone(), text };
         match self.survey().await {
-            Ok(survey) => self.stranded(&survey).into_iter().map(describe).collect(),
-            Err(why) => {
-                let text = format!("cannot count stranded partitions: {why}");
-                vec![Alarm { kind: AlarmKind::Other, node: self.config.name.clone(), text }]
+            Ok(survey) => {
+                let invalid = survey.invalid_goals.as_ref().map(|why| other(why.to_string()));
+                self.stranded(&survey).into_iter().map(describe).chain(invalid).collect()
             }
+            Err(why) => vec![other(format!("cannot count stranded partitions: {why}"))],
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::Node;
 use holdfast_consensus::{Membership, Micros};
 use holdfast_controller::ownership::Ownership;
+use holdfast_controller::records::InvalidGoals;
 use holdfast_env as env;
 use holdfast_fsm::records::{Owner, VolumeId};
 use holdfast_host::clock;
@@ -25,6 +26,7 @@ pub struct Survey {
     owned: BTreeMap<Owner, u64>,
     /// The Unix time at which this node last completed an export of this cluster, or zero.
     pub exported_at: u64,
+    pub(super) invalid_goals: Option<InvalidGoals>,
 }
 
 #[derive(Default)]
@@ -71,7 +73,11 @@ impl Node {
         let text = String::from_utf8_lossy(text.as_deref().unwrap_or_default());
         let time = text.strip_prefix(&self.peers().me().cluster.to_string());
         let exported_at = time.and_then(|it| it.trim().parse().ok()).unwrap_or(0);
-        Ok(Survey { owned: Ownership::read(view, &Membership::default())?.owned, exported_at })
+        Ok(Survey {
+            owned: Ownership::read(view, &Membership::default())?.owned,
+            exported_at,
+            invalid_goals: InvalidGoals::find(view)?,
+        })
     }
 
     /// The number of partitions on volumes that no connected voter has, by node name.

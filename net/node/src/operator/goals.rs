@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::store::{propose, reading};
 use bytes::Bytes;
 use holdfast_controller::passes::Earlier;
-use holdfast_controller::records::{Codec, MemberGoals, PartitionGoals};
+use holdfast_controller::records::{Codec, InvalidGoals, MemberGoals, PartitionGoals};
 use holdfast_env as env;
 use holdfast_fsm::{Answer, Command};
 use holdfast_host::clock;
@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const ATTEMPTS: usize = 20;
 /// The pause between two checks of a running pass.
 const POLL_EVERY: Duration = Duration::from_millis(50);
+
+type Parse<R> = fn(Option<&[u8]>) -> Result<R, InvalidGoals>;
 
 /// Applies `change` to the goals for partitions.
 pub async fn change(node: &Node, change: impl Fn(&mut PartitionGoals)) -> Result<(), Error> {
@@ -30,14 +32,14 @@ pub async fn change_members(node: &Node, change: impl Fn(&mut MemberGoals)) -> R
 async fn update<R: Codec + Clone + PartialEq>(
     node: &Node,
     key: &'static str,
-    parse: fn(Option<&[u8]>) -> R,
+    parse: Parse<R>,
     change: impl Fn(&mut R),
 ) -> Result<(), Error> {
     for _ in 0..ATTEMPTS {
         let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
         let stored = reading(view, move |view| view.kv_get(key.as_bytes())).await??.value;
         let expected = stored.map(|row| row.value);
-        let before = parse(expected.as_deref());
+        let before = parse(expected.as_deref()).map_err(|why| Error::conflict(why.to_string()))?;
         let mut goals = before.clone();
         change(&mut goals);
         if goals == before {
