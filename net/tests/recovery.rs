@@ -247,3 +247,48 @@ fn an_invalid_record_of_goals_raises_an_alarm_and_is_not_overwritten() {
         stdout(&run(&trio, "partition list")).contains("orders/0").then_some(())
     });
 }
+
+#[test]
+fn after_a_restore_nothing_moves_before_the_repair() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let old = create_on(&trio, 0, "orders");
+    create_on(&trio, 0, "second");
+    create_on(&trio, 0, "third");
+    trio.must(&["export", text(&image)]);
+    move_orders(&trio, &old, 1);
+    trio.stop_all();
+    (0..3).for_each(|node| drop(done(&restore(&trio, node, &[text(&image)]))));
+    trio.start_all();
+    next_step(&trio, "repair");
+    done(&run(&trio, "cluster rules --rebalance-on-join on"));
+    for line in ["node rebalance --yes", "node drain n1 --yes", "cluster leave n1 --drain --yes"] {
+        let why = last_words(&run(&trio, &format!("{line} --timeout 4")), 3);
+        assert!(why.contains("follow `holdfast health`"), "{why}");
+    }
+    let moving = || done(&run(&trio, "partition list --moving"));
+    assert_eq!(moving().trim(), "no partitions");
+    next_step(&trio, "repair");
+    done(&run(&trio, "partition repair --yes"));
+    eventually("the drain", || moving().contains("second/0").then_some(()));
+}
+
+#[test]
+fn a_lost_drain_after_a_restore_does_not_wait_for_the_repair_that_it_makes() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 2, "orders");
+    trio.must(&["export", text(&image)]);
+    trio.stop_all();
+    for node in 0..2 {
+        done(&restore(&trio, node, &[text(&image), "--members", "n1,n2"]));
+        trio.start(node, binary(), &[]);
+    }
+    next_step(&trio, "find_disks");
+    done(&run(&trio, "node drain n3 --lost --yes --timeout 30"));
+    next_step(&trio, "none");
+}

@@ -15,6 +15,7 @@
 //! | [`placement`] | assigning owners to new partitions |
 //! | [`ownership`] | the summary of ownership from which moves are planned |
 //! | [`moves`] | draining nodes and rebalancing partitions |
+//! | [`move_gate`] | holding moves back after a restore, until no partition needs a repair |
 //! | [`passes`] | whether an earlier plan can still give a drained node a partition |
 //! | [`takeover`] | completing the moves of empty partitions |
 //! | [`auto_membership`] | adding empty nodes and replacing lost members |
@@ -35,6 +36,7 @@ pub mod expiry;
 pub mod history;
 mod log_clock;
 pub mod member_changes;
+pub mod move_gate;
 pub mod moves;
 pub mod next_step;
 mod observation;

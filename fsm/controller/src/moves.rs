@@ -6,6 +6,8 @@
 //!
 //! A few partitions move at a time. A broker copies their records and completes each move. The
 //! target node completes the move of an empty partition.
+//!
+//! After a restore or a recovery, the [gate](crate::move_gate) holds these moves back.
 
 use crate::duty::answer;
 use crate::ownership::{Ownership, eligible};
@@ -63,6 +65,7 @@ struct Inputs {
     live: Vec<Owner>,
     dead_brokers: BTreeSet<String>,
     placement_changes: u64,
+    holds_moves: bool,
 }
 
 #[derive(Debug)]
@@ -129,7 +132,8 @@ impl Moves {
         let placement_changes = cx.view.placement_changes();
         let Some((stored, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Action::Idle) };
         let voters = voters_to_rebalance(&goals, cx)?;
-        if !goals.rebalance && !voters.is_subset(&goals.rebalanced) {
+        let holds_moves = goals.holds_moves(cx.view)?;
+        if !holds_moves && !goals.rebalance && !voters.is_subset(&goals.rebalanced) {
             (goals.rebalance, self.in_flight) = (true, Some(InFlight::VoterJoined));
             return Ok(Action::Propose(vec![Proposal::Command(store_goals(stored, &goals))]));
         }
@@ -139,7 +143,7 @@ impl Moves {
         }
         let (members, live) = (observed.membership.clone(), observed.live_owners());
         let dead_brokers = brokers::dead(cx.view)?;
-        let inputs = Inputs { goals, members, live, dead_brokers, placement_changes };
+        let inputs = Inputs { goals, members, live, dead_brokers, placement_changes, holds_moves };
         let mut wishes = inputs.goals.clone();
         wishes.retain(&inputs.members);
         let has_returned = inputs.live.iter().any(|owner| wishes.is_lost(owner));
@@ -154,7 +158,7 @@ impl Moves {
         memory.observe_silence(&ownership, live, observed);
         let mut goals = inputs.goals.clone();
         let (mut commands, mut is_settled) = (Vec::new(), false);
-        if live.iter().any(|owner| ownership.wishes.is_lost(owner)) {
+        if has_returned || live.iter().any(|owner| ownership.wishes.is_lost(owner)) {
             // This is stored before anything moves. Otherwise a later short outage of the volume
             // would count as its loss.
             goals.clear_lost(live);
@@ -162,7 +166,7 @@ impl Moves {
         } else {
             commands = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
             let is_still = commands.is_empty() && ownership.moving.is_empty();
-            let ends_rebalance = is_still && ownership.wishes.rebalance;
+            let ends_rebalance = is_still && ownership.wishes.rebalance && !ownership.holds_moves;
             if ends_rebalance {
                 goals.end_rebalance(voters, &inputs.members);
             }
@@ -236,6 +240,10 @@ fn plan(
     for row in &ownership.moving {
         let Some(target) = &row.target else { continue };
         let (from, to, incarnation) = (&row.owner, &target.owner, target.stamp.incarnation);
+        if ownership.holds_moves && !goals.is_lost(from) && !goals.is_lost(to) {
+            // In the lost history, the target may have become the owner. An abort would discard its copy.
+            continue;
+        }
         // Any other move was requested by an operator, who also decides when to abort it.
         let serves_goal = goals.rebalance || goals.drains(&from.node) || goals.is_lost(from);
         let target_failed = silence(to) >= ABORT_AFTER || ownership.dead.contains(&to.node);
@@ -252,8 +260,11 @@ fn plan(
         active += usize::from((live.contains(from) || goals.is_lost(from)) && live.contains(to));
     }
     let room = CONCURRENT_MOVES.saturating_sub(active);
-    let mut moves = ownership.drained(live, room);
-    if moves.is_empty() && goals.rebalance {
+    let mut moves = match ownership.holds_moves {
+        true => ownership.abandoned(live, room),
+        false => ownership.drained(live, room),
+    };
+    if moves.is_empty() && goals.rebalance && !ownership.holds_moves {
         moves = ownership.rebalanced(live, room);
     }
     commands.extend(moves.into_iter().map(start));
@@ -261,11 +272,11 @@ fn plan(
 }
 
 /// If the record has changed since it was read, the command fails and the next pass decides again.
-fn store_goals(expected: Option<Bytes>, goals: &PartitionGoals) -> Command {
+pub(crate) fn store_goals(expected: Option<Bytes>, goals: &PartitionGoals) -> Command {
     Command::KvCas { key: PartitionGoals::KEY.into(), expected, value: goals.encode() }
 }
 
-fn goals_stored(replies: &[Reply]) -> bool {
+pub(crate) fn goals_stored(replies: &[Reply]) -> bool {
     replies.first().and_then(answer) == Some(Answer::KvStored)
 }
 

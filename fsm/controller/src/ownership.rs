@@ -25,6 +25,9 @@ pub struct Ownership {
     pub moving: Vec<Assignment>,
     /// The goals that apply to the current members.
     pub wishes: PartitionGoals,
+    /// Whether automatic moves wait for the [check after a restore](crate::move_gate). The goals then lack the
+    /// declarations of loss that predate the restore.
+    pub holds_moves: bool,
     /// The nodes whose brokers are dead.
     pub dead: BTreeSet<String>,
     /// The linked partitions that moves must keep apart.
@@ -52,6 +55,10 @@ impl Ownership {
         let separation = separation::between(&separation::parents(view, &Rules::read(view)?)?);
         let mut ownership = Self { wishes, dead, separation, ..Self::default() };
         ownership.wishes.retain(members);
+        ownership.holds_moves = ownership.wishes.holds_moves(view)?;
+        if ownership.holds_moves {
+            ownership.wishes.retain_losses_of(view.held()?.state_epoch);
+        }
         let mut after: Option<(String, u32)> = None;
         loop {
             let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
@@ -107,10 +114,24 @@ impl Ownership {
     #[must_use]
     pub fn drained(&self, live: &[Owner], limit: usize) -> Vec<Move> {
         let goals = &self.wishes;
-        let leaves = |owner: &&Owner| {
+        let leaves = |owner: &Owner| {
             goals.is_lost(owner) || goals.drains(&owner.node) && live.contains(owner)
         };
-        let leaving: Vec<_> = self.held.keys().filter(leaves).cloned().collect();
+        self.moves_off(leaves, live, limit)
+    }
+
+    /// Plans up to `limit` moves off the volumes that an operator has declared lost.
+    pub(crate) fn abandoned(&self, live: &[Owner], limit: usize) -> Vec<Move> {
+        self.moves_off(|owner| self.wishes.is_lost(owner), live, limit)
+    }
+
+    fn moves_off(
+        &self,
+        leaves: impl Fn(&Owner) -> bool,
+        live: &[Owner],
+        limit: usize,
+    ) -> Vec<Move> {
+        let leaving: Vec<_> = self.held.keys().filter(|owner| leaves(owner)).cloned().collect();
         drain_apart(&self.held, &leaving, &self.staying(live), limit, &self.separation)
     }
 

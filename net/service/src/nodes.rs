@@ -11,6 +11,7 @@ use super::repair::ROUND_PAUSE;
 use super::{Context, Need, Service};
 use holdfast_consensus::Membership;
 use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_controller::move_gate::WAITS_FOR_REPAIR;
 use holdfast_controller::ownership::{LISTED, Ownership};
 use holdfast_controller::records::{Drain, MemberGoal, Verb};
 use holdfast_env as env;
@@ -145,7 +146,10 @@ impl ClusterView {
             // The leader aborts such a move, but the node may complete it first.
             let expects =
                 self.ownership.held.iter().any(|(to, it)| to.node == name && it.count > 0);
-            return expects.then(|| format!("a partition is still moving to {name}"));
+            return expects.then(|| match self.ownership.holds_moves {
+                true => WAITS_FOR_REPAIR.to_owned(),
+                false => format!("a partition is still moving to {name}"),
+            });
         }
         let partitions = |count| if count == 1 { "partition" } else { "partitions" };
         let stranded = self
@@ -159,6 +163,9 @@ impl ClusterView {
                  or start a new member on its directory `data`. Only if that is permanently lost, --lost abandons the records",
                 partitions(stranded)
             ));
+        }
+        if self.ownership.holds_moves && self.unreachable_volumes(name).next().is_none() {
+            return Some(WAITS_FOR_REPAIR.to_owned());
         }
         let partitions = partitions(owned);
         Some(format!(
@@ -329,11 +336,12 @@ impl Service {
                 return Ok(Routed::Local(Progress::Pending(Pending::new(why))));
             }
         }
+        let epoch = store::open_view(node, true)?.held()?.state_epoch;
         goals::change(node, |goals| {
             goals.retain(&replica.membership);
             // Repeating the request without `lost` does not withdraw it.
             let stored = goals.draining.entry(name.to_owned()).or_insert_with(|| drain.clone());
-            stored.lost_disks.extend(drain.lost_disks.iter().cloned());
+            stored.declare_lost(&drain.lost_disks, epoch);
         })
         .await?;
         let emptied = || wait_until_done(node, until, |cluster| cluster.left(name));
@@ -395,7 +403,10 @@ impl Service {
                 && !cluster.ownership.wishes.rebalance;
             let (moving, first) =
                 (cluster.ownership.moving.len(), cluster.describe_first_move(|_| true));
-            (!is_done).then(|| format!("rebalancing; moves in progress: {moving}{first}"))
+            (!is_done).then(|| match cluster.ownership.holds_moves {
+                true => WAITS_FOR_REPAIR.to_owned(),
+                false => format!("rebalancing; moves in progress: {moving}{first}"),
+            })
         };
         if !is_even(&ClusterView::take(node).await?) {
             goals::change(node, |goals| goals.rebalance = true).await?;

@@ -4,7 +4,7 @@ use super::{Codec, InvalidGoals, parse_goals, stored};
 use crate::Context;
 use bytes::Bytes;
 use holdfast_consensus::Membership;
-use holdfast_fsm::records::{CopyStamp, Owner};
+use holdfast_fsm::records::{CopyStamp, Owner, TableId};
 use holdfast_fsm::{ReadError, View};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -29,6 +29,9 @@ pub struct Drain {
     pub member: Option<String>,
     /// The ids of the node's permanently lost volumes. Their partitions move without their records.
     pub lost_disks: BTreeSet<String>,
+    /// The state epoch in which they were declared lost.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lost_in_epoch: u64,
     #[serde(flatten, deserialize_with = "sorted")]
     unknown: UnknownFields,
 }
@@ -63,8 +66,15 @@ pub struct PartitionGoals {
     /// The topics that a repair is reviving, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revivals: BTreeMap<String, Revival>,
+    /// The last state epoch in which a complete census needed no repair. See [`crate::move_gate`].
+    #[serde(skip_serializing_if = "is_zero")]
+    pub checked_epoch: u64,
     #[serde(flatten, deserialize_with = "sorted")]
     unknown: UnknownFields,
+}
+
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 fn ids<'a>(name: &'a str, members: &'a Membership) -> impl Iterator<Item = String> + 'a {
@@ -75,7 +85,16 @@ impl Drain {
     /// Returns a request to drain the member that has this name now.
     #[must_use]
     pub fn of(name: &str, members: &Membership, lost_disks: BTreeSet<String>) -> Self {
-        Self { member: ids(name, members).next(), lost_disks, unknown: UnknownFields::new() }
+        Self { member: ids(name, members).next(), lost_disks, ..Self::default() }
+    }
+
+    /// Declares volumes lost in this state epoch. That does not renew the declarations of an earlier epoch.
+    pub fn declare_lost(&mut self, volumes: &BTreeSet<String>, epoch: u64) {
+        if !volumes.is_empty() && self.lost_in_epoch != epoch {
+            self.lost_disks.clear();
+            self.lost_in_epoch = epoch;
+        }
+        self.lost_disks.extend(volumes.iter().cloned());
     }
 
     /// True unless the name now belongs to another member.
@@ -113,6 +132,23 @@ impl PartitionGoals {
         let bytes = stored(cx.view, Self::KEY)?;
         let goals = Self::parse(bytes.as_deref()).inspect_err(|invalid| invalid.report(cx));
         Ok(goals.ok().map(|goals| (bytes, goals)))
+    }
+
+    /// True while automatic moves wait for the [check after a restore](crate::move_gate).
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn holds_moves(&self, view: &View) -> Result<bool, ReadError> {
+        let state = view.held()?;
+        Ok(self.checked_epoch != state.state_epoch && state.counts.of(TableId::Topics) > 0)
+    }
+
+    /// Drops the declarations of loss that predate this state epoch.
+    pub(crate) fn retain_losses_of(&mut self, epoch: u64) {
+        self.imported_disks.clear();
+        for drain in self.draining.values_mut().filter(|drain| drain.lost_in_epoch != epoch) {
+            drain.lost_disks.clear();
+        }
     }
 
     /// Drops the drains of nodes whose names now belong to other members.

@@ -121,6 +121,15 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// True if every node has reported, and no partition needs a repair or waits for its directory.
+    #[must_use]
+    pub fn is_complete_and_clean(&self) -> bool {
+        self.silent.is_empty()
+            && self.findings.is_empty()
+            && self.revivals.is_empty()
+            && self.unsettled.is_empty()
+    }
+
     /// Reads every placement, so it may block for a long time.
     ///
     /// # Errors

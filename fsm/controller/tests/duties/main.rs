@@ -6,6 +6,7 @@ mod expiry;
 mod history;
 mod host;
 mod member_changes;
+mod move_gate;
 mod moves;
 mod next_step;
 mod placement;

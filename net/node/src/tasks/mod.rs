@@ -7,6 +7,7 @@ mod budgets;
 mod expiry;
 mod lease;
 mod member_changes;
+mod move_gate;
 mod preferred;
 mod reaping;
 mod runner;
@@ -47,9 +48,12 @@ pub(crate) fn spawn(node: &Arc<Node>, disk: RealDisk) {
     spawn_critical("access policy", access::run(Arc::clone(node)));
     spawn_critical("alarms", alarms::run(Arc::clone(node)));
     spawn_critical("membership changes", member_changes::run(Arc::clone(node)));
-    spawn_critical(
-        "restored members",
-        member_changes::expect_restored_members(Arc::clone(node), disk.clone()),
-    );
+    let expectation = member_changes::expect_restored_members(Arc::clone(node), disk.clone());
+    let gate = move_gate::run(Arc::clone(node));
+    spawn_critical("restored members and partitions", async move {
+        // A census is complete only if it knows the nodes that the restore expects.
+        expectation.await;
+        gate.await;
+    });
     spawn_critical("lease duration", lease::run(Arc::clone(node), disk));
 }
