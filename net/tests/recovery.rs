@@ -2,8 +2,8 @@
 
 use crate::common::status::last_words;
 use crate::common::{
-    Cluster, Testbed, binary, disk, done, eventually, holdfast, http, parse_json, sleep, stderr,
-    stdout, text,
+    Cluster, Process, Testbed, binary, disk, done, eventually, holdfast, http, parse_json, sleep,
+    stderr, stdout, text,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -291,4 +291,36 @@ fn a_lost_drain_after_a_restore_does_not_wait_for_the_repair_that_it_makes() {
     next_step(&trio, "find_disks");
     done(&run(&trio, "node drain n3 --lost --yes --timeout 30"));
     next_step(&trio, "none");
+}
+
+#[test]
+fn a_running_command_does_not_undo_a_cancellation() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let cancel = |trio: &Cluster, words: &[&str]| {
+        let mut command = binary();
+        command.args(trio.args(&[words, &["--timeout", "60"]].concat()));
+        let process = Process::start(command);
+        sleep(Duration::from_secs(5));
+        assert!(done(&run(trio, "cluster cancel n3")).contains("is cancelled"));
+        process
+    };
+    let assert_cancelled = |mut process: Process| {
+        assert_eq!(process.ended(), Some(1), "{}", process.text());
+        assert!(process.text().contains("was cancelled"), "{}", process.text());
+    };
+    create_on(&trio, 2, "orders");
+    let departure = cancel(&trio, &["cluster", "leave", "n3", "--drain", "--yes"]);
+    done(&run(&trio, "topic delete orders"));
+    assert_cancelled(departure);
+    assert_eq!(trio.voters(0).len(), 3);
+    // Without n2, the departure of n3 would leave no quorum, so it waits.
+    trio.stop(1);
+    sleep(Duration::from_secs(2));
+    let departure = cancel(&trio, &["cluster", "leave", "n3", "--yes"]);
+    trio.start(1, binary(), &[]);
+    assert_cancelled(departure);
+    sleep(Duration::from_secs(5));
+    assert_eq!(trio.voters(0).len(), 3);
 }

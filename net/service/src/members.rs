@@ -117,6 +117,18 @@ impl Service {
         name: &str,
         request: Option<MembershipRequest>,
     ) -> Result<Routed<MembersProgress>, Error> {
+        self.pursue_change(cx, relay, name, request, false).await
+    }
+
+    /// Like [`Self::change_member`]. With `is_recorded`, it continues a recorded change, and fails if that was cancelled.
+    pub async fn pursue_change(
+        &self,
+        cx: &Context,
+        relay: &Relay,
+        name: &str,
+        request: Option<MembershipRequest>,
+        is_recorded: bool,
+    ) -> Result<Routed<MembersProgress>, Error> {
         // A member that has just removed itself can pass no barrier, and must still report the result.
         cx.operator(Need::Recent)?;
         let node = &*self.node;
@@ -142,7 +154,7 @@ impl Service {
             return Ok(Routed::Relayed(answer));
         }
         Ok(Routed::Local(match request {
-            Some(request) => fulfil(node, name, request, within).await?,
+            Some(request) => fulfil(node, name, request, within, is_recorded).await?,
             None => Progress::Done(lead(node, name, within).await?),
         }))
     }
@@ -214,8 +226,9 @@ async fn fulfil(
     name: &str,
     request: MembershipRequest,
     within: Duration,
+    is_recorded: bool,
 ) -> Result<MembersProgress, Error> {
-    let (outcome, detail) = node.start_change(&request, within).await;
+    let (outcome, detail) = node.start_change(&request, within, is_recorded).await?;
     match outcome {
         MembershipOutcome::Done { at, changed } => {
             let published = node.published();

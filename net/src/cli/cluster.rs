@@ -25,6 +25,8 @@ use std::time::Duration;
 
 /// How long one request waits for a change, so that the command can report progress.
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Ends the query of a request that continues a recorded change, and must not start it again after a cancellation.
+const RECORDED: &str = "&recorded=true";
 /// The timeout of the requests that only decide whether to warn.
 const WARN_WITHIN: Duration = Duration::from_secs(3);
 
@@ -92,8 +94,8 @@ pub(super) enum ClusterCommand {
     },
     /// Cancel a join, replacement or departure that the leader has not finished
     ///
-    /// The steps so far remain: a new node stays a learner, and a draining node keeps draining. End the
-    /// command that started the change first, because it would start it again.
+    /// The steps so far remain: a new node stays a learner, and a draining node keeps draining. A
+    /// command that still waits for the change takes no further step, and fails.
     #[command(verbatim_doc_comment)]
     Cancel {
         /// Name or id of the member
@@ -205,7 +207,7 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Transfer { name, .. } => (name, "lead", String::new(), "is the leader"),
     };
     check_name("NAME", name).map_err(|e| Failure::usage(e.to_string()))?;
-    let path = format!(
+    let mut path = format!(
         "/v1/members/{}/{verb}?timeout_ms={}{query}",
         escape(name),
         POLL_TIMEOUT.as_millis()
@@ -220,8 +222,10 @@ pub(super) async fn cluster(command: ClusterCommand) -> Result<(), Failure> {
         _ => fetch_list(&client, "/v1/members", "members").await,
     };
     let advice = warn_or_confirm(&command, name, before.as_deref().unwrap_or_default()).await?;
-    if command.drains() {
-        goals::drain(&client, name, before.as_deref().unwrap_or_default()).await?;
+    if command.drains()
+        && goals::drain(&client, name, before.as_deref().unwrap_or_default()).await?
+    {
+        path += RECORDED;
     }
     let (answer, waited) = repeat(&client, &path, timeout_message).await?;
     let said = answer.json();
@@ -461,16 +465,29 @@ pub(super) async fn repeat(
 ) -> Result<(Answer, bool), Failure> {
     let until = clock::instant() + client.timeout()?;
     let (mut told, mut said) = (None::<String>, Value::Null);
+    let mut path = path.to_owned();
+    let mut is_earlier_release = false;
     loop {
         let left = clock::until(until);
         let asking = ClientArgs { timeout: left.as_secs_f64().max(0.001), ..client.clone() };
-        let request = Ask { method: Method::POST, path, body: bytes::Bytes::new() };
+        let request = Ask { method: Method::POST, path: &path, body: bytes::Bytes::new() };
         let why = match (ask(&asking, request).await, &told) {
+            // An earlier release rejects the parameter.
+            (Ok(answer), _)
+                if answer.status == StatusCode::BAD_REQUEST && path.ends_with(RECORDED) =>
+            {
+                path.truncate(path.len() - RECORDED.len());
+                is_earlier_release = true;
+                continue;
+            }
             (Ok(answer), _) if answer.status != StatusCode::ACCEPTED => {
                 return Ok((expect_success(answer)?, told.is_some()));
             }
             (Ok(answer), _) => {
                 said = answer.json();
+                if said["recorded"] == true && !is_earlier_release && !path.ends_with(RECORDED) {
+                    path += RECORDED;
+                }
                 said["waits_for"].as_str().unwrap_or_default().to_owned()
             }
             // The reason for waiting explains more than the timeout of a short last attempt.

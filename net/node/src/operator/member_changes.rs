@@ -1,7 +1,7 @@
 //! Records the membership changes that the leader accepts from an operator, and pursues the recorded ones.
 //!
 //! Invariant: a step without an operator's request needs a goal that is still open after a barrier, and that names the
-//! members of that step.
+//! members of that step. A request records its goal only once, so that it cannot undo a cancellation.
 
 use super::goals;
 use crate::error::{Error, Kind};
@@ -13,25 +13,43 @@ use holdfast_controller::ownership::Ownership;
 use holdfast_controller::records::{MemberGoal, MemberGoals, Verb};
 use holdfast_env as env;
 use holdfast_host::clock;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// How long a response may wait for the removal of its goal. The leader removes it later otherwise.
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// What a request knows about its goal.
+struct Recording {
+    is_recorded: AtomicBool,
+    is_cancelled: AtomicBool,
+}
+
+fn cancelled() -> Error {
+    Error::conflict("the change was cancelled; `holdfast cluster status` shows how far it got")
+}
+
 #[doc(hidden)]
 impl Node {
     /// Pursues an operator's request. Once the leader accepts it, it is recorded and outlasts this call.
+    /// `is_recorded` is true if an earlier call has recorded it. Fails if it was cancelled since it was recorded.
     pub async fn start_change(
         &self,
         request: &MembershipRequest,
         within: Duration,
-    ) -> (MembershipOutcome, Option<String>) {
+        is_recorded: bool,
+    ) -> Result<(MembershipOutcome, Option<String>), Error> {
+        let recording = &Recording { is_recorded: is_recorded.into(), is_cancelled: false.into() };
         let record = |step| {
-            async move { self.record_goal(request, step).await.map_err(|why| why.message) }.boxed()
+            async move { self.record_goal(request, step, recording).await.map_err(|why| why.message) }.boxed()
         };
         let result = self.fulfil_explained(request.clone(), within, Some(&record)).await;
         self.close_goals(&result.0, |goal| goal.request() == *request).await;
-        result
+        if matches!(result.0, MembershipOutcome::Waits(_)) && recording.is_cancelled.load(Relaxed) {
+            return Err(cancelled());
+        }
+        Ok(result)
     }
 
     /// The open goals, as far as this replica knows.
@@ -43,13 +61,27 @@ impl Node {
         &self,
         request: &MembershipRequest,
         [from, to]: [Membership; 2],
+        recording: &Recording,
     ) -> Result<(), Error> {
         let epoch = newest_view(self, None).await?.held()?.state_epoch;
         let goal = MemberGoal::of(request, &from, &to, epoch);
-        match goals::change_members(self, |goals| goals.set(&goal, &to)).await {
+        let record = |goals: &mut MemberGoals| {
+            let is_cancelled = recording.is_recorded.load(Relaxed)
+                && goals.0.iter().all(|stored| stored.request() != *request);
+            recording.is_cancelled.store(is_cancelled, Relaxed);
+            if !is_cancelled {
+                goals.set(&goal, &to);
+            }
+        };
+        match goals::change_members(self, record).await {
+            Ok(()) if recording.is_cancelled.load(Relaxed) => Err(cancelled()),
+            Ok(()) => {
+                recording.is_recorded.store(true, Relaxed);
+                Ok(())
+            }
             // The change may be the remedy for full disks. It then lasts only while the request is repeated.
             Err(why) if why.kind == Kind::DiskFull => Ok(()),
-            result => result,
+            Err(why) => Err(why),
         }
     }
 
@@ -74,7 +106,7 @@ impl Node {
     ) -> Result<(), Error> {
         let view = newest_view(self, None).await?;
         if !self.member_goals().await?.contains(goal) {
-            return Err(Error::conflict("the change was cancelled"));
+            return Err(cancelled());
         }
         if !goal.allows(&from, &to) {
             return Err(Error::conflict(

@@ -24,6 +24,9 @@ pub(super) struct MembersQuery {
     learner: bool,
     /// The name of the empty node that replaces the member (`replace`).
     with: Option<String>,
+    /// Continue a change that an earlier response has reported as `recorded`. If it was cancelled, do not start it again.
+    #[serde(default)]
+    recorded: bool,
     /// Set by a node that forwards the request to the leader.
     #[serde(default)]
     passed: bool,
@@ -75,5 +78,5 @@ pub(super) async fn change(
         }
         verb => Some(request(verb, &name, &query).ok_or_else(ApiError::no_route)?),
     };
-    Ok(routed(service.change_member(&cx, &relay, &name, request).await?, progress))
+    Ok(routed(service.pursue_change(&cx, &relay, &name, request, query.recorded).await?, progress))
 }

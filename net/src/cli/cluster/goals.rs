@@ -16,12 +16,12 @@ async fn post(client: &ClientArgs, path: &str) -> Result<Answer, Failure> {
 }
 
 /// Returns once the member owns no partitions and can receive none. If the command ends earlier, the leader removes the
-/// member after its drain.
+/// member after its drain. Returns whether the leader has recorded that departure.
 pub(super) async fn drain(
     client: &ClientArgs,
     word: &str,
     members: &[Value],
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let member = members.iter().find(|member| is_called(member, word));
     let name = member.and_then(|member| member["name"].as_str()).unwrap_or(word);
     // A node that has left is listed as long as it owns partitions.
@@ -29,9 +29,10 @@ pub(super) async fn drain(
     let is_listed =
         nodes["nodes"].as_array().into_iter().flatten().any(|node| node["name"] == name);
     if member.is_none() && !is_listed {
-        return Ok(());
+        return Ok(false);
     }
     let path = |within| format!("/v1/nodes/{}/drain?timeout_ms={within}", escape(name));
+    let mut is_recorded = false;
     // After a failure, the repeated request below reports or overcomes it.
     if post(client, &path(START_TIMEOUT_MS))
         .await
@@ -42,12 +43,13 @@ pub(super) async fn drain(
         // The node has left already, or the cluster runs an earlier release.
         if recorded.status != StatusCode::NOT_FOUND {
             expect_success(recorded)?;
+            is_recorded = true;
             note(format!(
                 "{name} leaves once it is drained, unless you run `holdfast cluster cancel {name}`"
             ));
         }
     }
-    until_done(client, &path(POLL_TIMEOUT.as_millis())).await.map(drop)
+    until_done(client, &path(POLL_TIMEOUT.as_millis())).await.map(|_| is_recorded)
 }
 
 /// The warning for a member that would take quarantined copies with it. No drain moves those.
