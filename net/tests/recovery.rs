@@ -324,3 +324,87 @@ fn a_running_command_does_not_undo_a_cancellation() {
     sleep(Duration::from_secs(5));
     assert_eq!(trio.voters(0).len(), 3);
 }
+
+#[test]
+fn strict_health_fails_until_the_restored_nodes_have_joined() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.must(&["export", text(&image)]);
+    trio.stop_all();
+    (0..3).for_each(|node| drop(done(&restore(&trio, node, &[text(&image)]))));
+    trio.start(0, binary(), &[]);
+    next_step(&trio, "start");
+    let report = done(&run(&trio, "health"));
+    assert!(
+        report.contains("next step: Start n2") && report.contains("later step: Start n3"),
+        "{report}"
+    );
+    for line in ["health --strict", "health --strict --wait --timeout 3"] {
+        assert!(last_words(&run(&trio, line), 1).contains("a step remains"));
+    }
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
+    done(&run(&trio, "health --strict --wait --timeout 60"));
+    assert_eq!(trio.voters(0).len(), 3);
+}
+
+#[test]
+fn a_disk_returns_although_its_node_has_a_second_one() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let old = create_on(&trio, 2, "orders");
+    trio.stop(2);
+    let spare = dir.path().join("spare");
+    disk::rename(&old, &spare).expect("the disk works");
+    disk::remove_dir_all(trio.data(2)).expect("the disk works");
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "replace");
+    done(&run(&trio, "cluster replace n3 --timeout 30"));
+    create_on(&trio, 2, "today");
+    assert!(next_step(&trio, "find_disks").contains("data/topics"));
+    trio.stop(2);
+    disk::rename(&spare, &old).expect("the disk works");
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "repair");
+    done(&run(&trio, "partition repair --yes"));
+    done(&run(&trio, "health --strict --wait --timeout 60"));
+    assert_eq!(["orders", "today"].map(|topic| records(&trio, 2, topic)), [b"a", b"a"]);
+}
+
+#[test]
+fn streams_without_a_quorum_have_a_step_that_ends() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    done(&run(&trio, "stream create events --timeout 60"));
+    done(&run(&trio, "health --strict --wait --timeout 60"));
+    (1..3).for_each(|node| trio.stop(node));
+    for node in 1..3 {
+        disk::remove_dir_all(trio.data(node).join("groups")).expect("the disk works");
+        trio.start(node, binary(), &[]);
+    }
+    sleep(Duration::from_secs(20));
+    let steps = parse_json(&stdout(&run(&trio, "health --json")))["steps"].to_string();
+    assert!(steps.contains("stream abandon --group 1000") && !steps.contains("Wait"), "{steps}");
+    done(&run(&trio, "stream abandon --group 1000"));
+    done(&run(&trio, "health --strict --wait --timeout 60"));
+}
+
+#[test]
+fn a_replacement_with_another_name_is_advised_and_gets_the_vote() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    done(&run(&trio, "cluster rules --join voter"));
+    trio.wipe(2);
+    sleep(Duration::from_secs(5));
+    trio.start_as(2, binary(), "n6", &[]);
+    eventually("the learner", || (trio.roles(0).len() == 4).then_some(()));
+    let command = "cluster replace n3 --with n6";
+    eventually("the advice", || stdout(&run(&trio, "health")).contains(command).then_some(()));
+    next_step(&trio, "start");
+    done(&run(&trio, command));
+    assert_eq!(trio.voters(0), ["n1", "n2", "n6"]);
+}

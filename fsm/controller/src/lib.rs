@@ -23,6 +23,7 @@
 //! | [`repair`] | the copy from which each partition continues after a disaster |
 //! | [`alarms`] | the conditions that need an operator |
 //! | [`next_step`] | what the operator should do next |
+//! | [`command_line`] | the names in advised commands |
 //! | [`budgets`] | the members' disk budgets, from which the quota follows |
 //! | [`readiness`] | whether a node waits for its first sweep before it is ready |
 //! | [`records`] | the records stored under reserved keys |
@@ -31,6 +32,7 @@
 pub mod alarms;
 pub mod auto_membership;
 pub mod budgets;
+pub mod command_line;
 mod duty;
 pub mod expiry;
 pub mod history;

@@ -1,13 +1,16 @@
 //! Gathers the facts from which the operator's [next step](holdfast_controller::next_step) follows.
 
+use super::health::voters::{RAFT_ROLES, Voter, VoterState};
+use super::health::{GroupHealth, Health, ReplicaHealth};
 use super::status::{self, ClusterReport};
 use super::{Context, Need, Service, health};
 use holdfast_consensus::{ClusterId, MemberId};
 pub use holdfast_controller::alarms::AlarmKind;
 pub use holdfast_controller::next_step::NextStep;
-use holdfast_controller::next_step::{Condition, Facts, next_step};
+use holdfast_controller::next_step::{Condition, Facts, GroupWithoutQuorum, next_steps};
 use holdfast_controller::records::PartitionGoals;
 use holdfast_controller::repair::Choices;
+use holdfast_fsm::{ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
@@ -15,6 +18,7 @@ use holdfast_node::operator::census::current_plan;
 use holdfast_node::store::{open_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What an operator should do next.
@@ -32,21 +36,51 @@ impl From<NextStep> for Advice {
     }
 }
 
+/// The next step, and every step that applies.
+#[derive(Serialize, JsonSchema)]
+pub struct Steps {
+    #[serde(flatten)]
+    first: Advice,
+    /// The least drastic step comes first. Take one, and then ask again. Empty if the cluster needs nothing.
+    steps: Vec<Advice>,
+}
+
+impl From<Vec<NextStep>> for Steps {
+    fn from(steps: Vec<NextStep>) -> Self {
+        let first = steps.first().cloned();
+        let later =
+            |step: &NextStep| Advice { action: step.action(), text: step.text_after_others() };
+        Self {
+            first: first.clone().unwrap_or(NextStep::Nothing).into(),
+            steps: first
+                .map(Advice::from)
+                .into_iter()
+                .chain(steps.iter().skip(1).map(later))
+                .collect(),
+        }
+    }
+}
+
 impl Service {
-    /// The least drastic step towards a healthy cluster. It needs no quorum.
+    /// The first of the [`Self::next_steps`].
     pub async fn next_step(&self, cx: &Context) -> Result<NextStep, Error> {
+        Ok(self.next_steps(cx).await?.into_iter().next().unwrap_or(NextStep::Nothing))
+    }
+
+    /// The steps towards a healthy cluster, the least drastic first. It needs no quorum.
+    pub async fn next_steps(&self, cx: &Context) -> Result<Vec<NextStep>, Error> {
         cx.client(Need::LastKnown)?.must(Access::Read, Subject::Cluster)?;
         let node = &self.node;
         let report = status::cluster(node, health::local::replicas(node).await).await;
         let mut facts = facts_of(node, &report);
         if facts.has_leader
             && !facts.membership.names.is_empty()
-            && let Err(why) = add_stored_facts(node, &mut facts).await
+            && let Err(why) = add_stored_facts(node, &report, &mut facts).await
             && let Some(own @ Condition::Healthy) = facts.conditions.get_mut(&node.member())
         {
             *own = Condition::Unhealthy(why.message);
         }
-        Ok(next_step(&facts))
+        Ok(next_steps(&facts))
     }
 }
 
@@ -63,6 +97,12 @@ fn facts_of(node: &Node, report: &ClusterReport) -> Facts {
     Facts {
         conditions: conditions.collect(),
         has_leader: report.leader.is_some(),
+        groups_without_quorum: report
+            .raft_groups
+            .iter()
+            .skip(1)
+            .filter_map(without_quorum)
+            .collect(),
         waiting: waiting.map(|(id, peer)| (*id, peer.hello.name.clone())).collect(),
         alarms: report.alarms.list(),
         membership,
@@ -82,29 +122,73 @@ fn condition(report: &ClusterReport, id: MemberId, is_connected: bool) -> Condit
     if status.held.is_some() {
         return Condition::Fenced;
     }
-    let replicas = report.raft_groups.iter().skip(1).flat_map(|group| &group.replicas);
-    let in_groups = replicas
-        .filter(|replica| replica.node == status.name)
-        .find_map(|replica| replica.reason.clone());
+    if let Some(why) = status.reason.clone() {
+        let takes_part = RAFT_ROLES.contains(&status.role.as_str()) && status.disk_full.is_none();
+        return if takes_part { Condition::Busy(why) } else { Condition::Unhealthy(why) };
+    }
     // A node knows its alarms only after its first check of the directories.
-    let unchecked =
-        (status.data["gate_open"] == false).then(|| "it is checking its partitions".to_owned());
-    status
-        .reason
-        .clone()
-        .or(in_groups)
-        .or(unchecked)
-        .map_or(Condition::Healthy, Condition::Unhealthy)
+    let unchecked = (status.data["gate_open"] == false)
+        .then(|| Condition::Busy("it is checking its partitions".to_owned()));
+    let in_group = |group: &GroupHealth| {
+        replica_condition(group, group.replicas.iter().find(|replica| replica.node == status.name)?)
+    };
+    report.raft_groups.iter().skip(1).find_map(in_group).or(unchecked).unwrap_or(Condition::Healthy)
 }
 
-async fn add_stored_facts(node: &Arc<Node>, facts: &mut Facts) -> Result<(), Error> {
+/// `None` if the replica is healthy, or if it only waits for the quorum of its group.
+fn replica_condition(group: &GroupHealth, replica: &ReplicaHealth) -> Option<Condition> {
+    let why = format!("group {}: {}", group.group, replica.reason.as_ref()?);
+    if replica.role == health::STOPPED {
+        return Some(Condition::Unhealthy(why));
+    }
+    if without_quorum(group).is_some() {
+        return None;
+    }
+    let is_absent = |voter: &Voter| voter.node == replica.node && voter.state == VoterState::Down;
+    let has_no_voters = group.health == Health::Unavailable && group.voters.voters.is_empty();
+    Some(match has_no_voters || group.voters.all().any(is_absent) {
+        true => Condition::Unhealthy(why),
+        false => Condition::Busy(why),
+    })
+}
+
+/// A group that has enough running voters is only electing a leader.
+fn without_quorum(group: &GroupHealth) -> Option<GroupWithoutQuorum> {
+    let is_down = |voter: &&Voter| voter.state == VoterState::Down;
+    let lacks_majority = |voters: &[Voter]| {
+        !voters.is_empty() && 2 * voters.iter().filter(is_down).count() >= voters.len()
+    };
+    let voters = &group.voters;
+    let is_lost = group.health == Health::Unavailable
+        && (lacks_majority(&voters.voters) || lacks_majority(&voters.outgoing_voters));
+    let absent = BTreeSet::from_iter(voters.all().filter(is_down).map(|voter| voter.node.clone()));
+    is_lost.then(|| GroupWithoutQuorum {
+        group: group.group,
+        has_streams: group.name == health::STREAMS,
+        absent: Vec::from_iter(absent),
+    })
+}
+
+async fn add_stored_facts(
+    node: &Arc<Node>,
+    report: &ClusterReport,
+    facts: &mut Facts,
+) -> Result<(), Error> {
     facts.goals = node.member_goals().await?;
-    let is_reviving =
-        !reading(&open_view(node, true)?, PartitionGoals::read).await??.revivals.is_empty();
+    let read = |view: &View| -> Result<_, ReadError> {
+        let goals = PartitionGoals::read(view)?;
+        Ok((goals.holds_moves(view)?, !goals.revivals.is_empty()))
+    };
+    let (holds_moves, is_reviving) = reading(&open_view(node, true)?, read).await??;
+    facts.holds_moves = holds_moves;
     let has_alarm = facts.alarms.iter().any(|alarm| alarm.kind.is_about_partitions());
-    // The plan is expensive, and an unhealthy member takes precedence over it.
-    let are_healthy = facts.conditions.values().all(|condition| *condition == Condition::Healthy);
-    if are_healthy && (is_reviving || has_alarm) {
+    // The plan is expensive, and of no use unless every member can list its partitions.
+    let are_present = (facts.conditions.values())
+        .all(|condition| !matches!(condition, Condition::Down | Condition::Fenced));
+    let are_ready = (report.members.iter().map(|member| &member.status))
+        .filter(|status| facts.membership.names.keys().any(|id| id.to_string() == status.member))
+        .all(|status| status.reason.is_none() && status.data["gate_open"] != false);
+    if are_present && are_ready && (holds_moves || is_reviving || has_alarm) {
         facts.plan = current_plan(node, &Choices::default()).await?.1;
     }
     Ok(())

@@ -12,6 +12,7 @@ use super::{Context, Need, Service};
 use holdfast_consensus::Membership;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_controller::move_gate::WAITS_FOR_REPAIR;
+use holdfast_controller::next_step::RETURN_DISK;
 use holdfast_controller::ownership::{LISTED, Ownership};
 use holdfast_controller::records::{Drain, MemberGoal, Verb};
 use holdfast_env as env;
@@ -157,10 +158,13 @@ impl ClusterView {
             .filter(|(owner, _)| !self.ownership.wishes.is_lost(owner));
         let stranded = stranded.map(|(_, count)| count).sum::<u64>();
         if stranded > 0 {
-            let who = if self.is_live(name) { "an earlier disk of " } else { "" };
+            let (who, remedy) = match self.is_live(name) || !self.members.contains(name) {
+                true => ("an earlier disk of ", RETURN_DISK),
+                false => ("", "bring it back"),
+            };
             return Some(format!(
-                "{who}{name} does not answer, so no node can copy the records of its {stranded} {}: bring it back, \
-                 or start a new member on its directory `data`. Only if that is permanently lost, --lost abandons the records",
+                "{who}{name} does not answer, so no node can copy the records of its {stranded} {}: {remedy}, \
+                 and follow `holdfast health`. Only if the disk is permanently lost, --lost abandons the records",
                 partitions(stranded)
             ));
         }

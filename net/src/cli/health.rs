@@ -21,7 +21,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 #[derive(Args)]
 #[command(after_help = "Exit status:
   0  healthy: every Raft group has a leader, and every member is healthy
-  1  degraded: every group has a leader, but a member is unhealthy or unreachable, or --strict finds an alarm
+  1  degraded: every group has a leader, but a member is unhealthy or unreachable, or --strict finds an alarm or a step
   2  invalid arguments
   3  unavailable: a group has no leader, or no endpoint responded
      unknown: the node rejected the request, which needs the grant read:cluster")]
@@ -29,45 +29,82 @@ pub(super) struct HealthArgs {
     /// Keep checking until the cluster is healthy or --timeout has passed
     #[arg(long)]
     wait: bool,
-    /// Count every alarm as degraded, such as a reached quota or a missing partition
+    /// Count every alarm and every remaining step as degraded, such as a reached quota or a node that has yet to join
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
+/// The result of one check.
+struct Report {
+    groups: Vec<GroupHealth>,
+    alarms: Vec<String>,
+    /// The response of `/v1/next-step`, once it was requested.
+    advice: Option<Value>,
+}
+
+impl Report {
+    /// With `--strict`, also asks for the steps if the result depends on them.
+    async fn take(args: &HealthArgs) -> Result<Self, Failure> {
+        let (groups, alarms) = fetch(&args.client).await?;
+        let mut report = Self { groups, alarms, advice: None };
+        if args.strict && report.health(true) == Health::Healthy {
+            report.advice = Some(next_step(&args.client).await);
+        }
+        Ok(report)
+    }
+
+    fn health(&self, is_strict: bool) -> Health {
+        let has_step = self.advice.as_ref().is_some_and(|advice| !steps_of(advice).is_empty());
+        match worst(&self.groups) {
+            Health::Healthy if is_strict && (has_step || !self.alarms.is_empty()) => {
+                Health::Degraded
+            }
+            health => health,
+        }
+    }
+}
+
 pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
     let until = clock::instant() + args.client.timeout()?;
-    let overall = |groups: &[GroupHealth], alarms: &[String]| match worst(groups) {
-        Health::Healthy if args.strict && !alarms.is_empty() => Health::Degraded,
-        health => health,
-    };
-    let (mut groups, mut alarms) = fetch(&args.client).await?;
-    while args.wait && overall(&groups, &alarms) != Health::Healthy {
+    let mut report = Report::take(&args).await?;
+    while args.wait && report.health(args.strict) != Health::Healthy {
         env::sleep(POLL_EVERY).await;
         // At the deadline the last result stands.
-        match env::timeout_at(until, fetch(&args.client)).await {
-            Ok(fetched) => (groups, alarms) = fetched?,
+        match env::timeout_at(until, Report::take(&args)).await {
+            Ok(taken) => report = taken?,
             Err(_) => break,
         }
     }
-    let health = overall(&groups, &alarms);
-    let step = next_step(&args.client).await;
+    let health = report.health(args.strict);
+    let Report { groups, alarms, advice } = report;
+    let mut advice = match advice {
+        Some(advice) => advice,
+        None => next_step(&args.client).await,
+    };
     if args.client.json {
+        let steps = steps_of(&advice);
+        if let Some(fields) = advice.as_object_mut() {
+            fields.remove("steps");
+        }
         print_line(
-            &json!({ "health": health, "raft_groups": groups, "alarms": alarms, "next_step": step }).to_string(),
+            &json!({ "health": health, "raft_groups": groups, "alarms": alarms, "next_step": advice, "steps": steps }).to_string(),
         );
     } else {
         let caveat =
             if health == Health::Healthy && !alarms.is_empty() { ", but with alarms" } else { "" };
         print_line(&format!("{}{caveat}\n\n{}", health.as_str(), render(&groups, true)));
         print_alarms(&alarms);
-        print_step(&step);
+        print_step(&advice);
     }
     let affected = groups.iter().filter(|group| group.health == health);
     let affected = affected.map(title).collect::<Vec<_>>().join(", ");
     match health {
         Health::Healthy => Ok(()),
+        Health::Degraded if affected.is_empty() && alarms.is_empty() => {
+            Err(Failure::check("a step remains"))
+        }
         Health::Degraded if affected.is_empty() => {
             Err(Failure::check("the alarms need an operator"))
         }
@@ -101,10 +138,18 @@ async fn next_step(client: &ClientArgs) -> Value {
     }
 }
 
-/// Prints nothing if there is nothing to do.
-pub(super) fn print_step(step: &Value) {
-    if let Some(text) = step["text"].as_str().filter(|_| step["action"] != "none") {
-        print_line(&format!("\nnext step: {}", shown(text.as_bytes(), false)));
+/// The steps in a response. An earlier release names at most one.
+fn steps_of(advice: &Value) -> Vec<Value> {
+    let only = advice["action"].as_str().filter(|action| *action != "none").map(|_| advice.clone());
+    advice["steps"].as_array().cloned().unwrap_or_else(|| Vec::from_iter(only))
+}
+
+/// Prints every step in a response, and nothing if there is nothing to do.
+pub(super) fn print_step(advice: &Value) {
+    for (position, step) in steps_of(advice).iter().enumerate() {
+        let label = if position == 0 { "\nnext step" } else { "later step" };
+        let text = step["text"].as_str().unwrap_or_default();
+        print_line(&format!("{label}: {}", shown(text.as_bytes(), false)));
     }
 }
 

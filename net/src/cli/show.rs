@@ -153,17 +153,20 @@ fn render(status: &ClusterStatus, all: &Value) -> String {
     let mut unwell: Vec<_> = status
         .members
         .iter()
-        .filter_map(|m| m.reason.as_ref().map(|why| format!("\n{}: {why}", m.name)))
+        .filter_map(|m| m.reason.as_ref().map(|why| format!("{}: {why}", m.name)))
         .collect();
     for m in &status.members {
         for kept in m.data["kept_list"].as_array().into_iter().flatten().take(KEPT_SHOWN) {
             let part = |key: &str| kept[key].as_str().unwrap_or_default().to_owned();
-            unwell.push(format!("\n{} keeps {}: {}", m.name, part("place"), part("why")));
+            unwell.push(format!("{} keeps {}: {}", m.name, part("place"), part("why")));
         }
     }
     if !unwell.is_empty() {
         text.push('\n');
-        text.push_str(&unwell.concat());
+    }
+    for line in unwell {
+        text.push('\n');
+        text.push_str(&shown(line.as_bytes(), false));
     }
     text
 }

@@ -1,27 +1,46 @@
-//! Derives the operator's next step from the state of the cluster.
+//! Derives the operator's next steps from the state of the cluster.
 //!
 //! Invariant: the least drastic step comes first. Nothing is replaced, recovered or abandoned while starting a node may
 //! still help. Only the operator knows that a disk is lost, so a step names the drastic alternative for that case.
+//! A step that cannot be judged before an earlier one is taken is not listed. A wait always names work in progress.
 
+mod partitions;
 mod text;
 
+pub use partitions::{for_partitions, partition_steps};
+pub use text::RETURN_DISK;
+
 use crate::alarms::{Alarm, AlarmKind};
-use crate::records::MemberGoal;
-use crate::repair::{Finding, Plan, Verdict};
+use crate::records::{MemberGoal, Verb};
+use crate::repair::{Finding, Plan};
 use holdfast_consensus::{MemberId, Membership};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 /// The state of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// All its replicas are healthy.
     Healthy,
-    /// It runs, but has this problem.
+    /// It runs, but is still starting or catching up, as this text describes.
+    Busy(String),
+    /// It runs, but has this problem, which may need an operator.
     Unhealthy(String),
     /// It runs, but must not vote.
     Fenced,
     /// No process with its id responds.
     Down,
+}
+
+/// An additional Raft group with too few running voters to elect a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupWithoutQuorum {
+    /// Its number.
+    pub group: u64,
+    /// Whether it stores the streams.
+    pub has_streams: bool,
+    /// The nodes on which its voters do not run.
+    pub absent: Vec<String>,
 }
 
 /// What a node knows about its cluster.
@@ -33,6 +52,8 @@ pub struct Facts {
     pub conditions: BTreeMap<MemberId, Condition>,
     /// Whether the metadata group has a leader.
     pub has_leader: bool,
+    /// The additional groups that have lost their quorum.
+    pub groups_without_quorum: Vec<GroupWithoutQuorum>,
     /// The connected nodes that have no state and are not members.
     pub waiting: BTreeMap<MemberId, String>,
     /// The membership changes that the leader is finishing.
@@ -41,6 +62,8 @@ pub struct Facts {
     pub alarms: Vec<Alarm>,
     /// What the partitions need.
     pub plan: Plan,
+    /// Whether drains wait for the [check after a restore](crate::move_gate).
+    pub holds_moves: bool,
 }
 
 /// One step. Its text has the commands.
@@ -60,10 +83,33 @@ pub enum NextStep {
     StartNewcomer(MemberGoal),
     /// Continue with one member, because these have lost their state.
     Recover(Vec<String>),
+    /// Bring back the state of a group's voters, or else continue without it.
+    RecoverGroup(GroupWithoutQuorum),
+    /// Find out why a running member is unhealthy.
+    Inspect {
+        /// The member.
+        node: String,
+        /// What it reports.
+        why: String,
+    },
+    /// Start or upgrade a node, so that it lists its partitions.
+    StartOrUpgrade {
+        /// The node.
+        node: String,
+        /// Why it has not listed them.
+        why: String,
+    },
     /// Set the state of this fenced member aside.
     SetAside(String),
     /// Replace a member with the node that has its name.
     Replace(String),
+    /// Replace a stopped voter, if it is lost, with a node that has another name.
+    ReplaceWith {
+        /// The voter.
+        lost: String,
+        /// The empty node or learner.
+        by: String,
+    },
     /// Remove this learner, which a replacement has left behind.
     Forget(MemberId),
     /// Promote this learner, which has the records of a partition.
@@ -83,12 +129,12 @@ pub enum NextStep {
         /// The node with the best copy.
         node: String,
     },
-    /// Return to a longer copy that was given up, or else archive it.
-    Reconsider {
-        /// The partition.
-        partition: String,
-        /// The node with the longer copy.
-        node: String,
+    /// Choose between the topic that has this name and another one that had it in a lost history.
+    ChooseTopic {
+        /// The name.
+        topic: String,
+        /// The nodes with the records of the other topic.
+        nodes: Vec<String>,
     },
     /// Bring back the disks of these owners, or else accept the loss of their records.
     FindDisks(Vec<String>),
@@ -101,31 +147,58 @@ pub enum NextStep {
     },
 }
 
-/// Returns the next step.
+/// Returns the first of the [`next_steps`].
 #[must_use]
 pub fn next_step(facts: &Facts) -> NextStep {
+    next_steps(facts).into_iter().next().unwrap_or(NextStep::Nothing)
+}
+
+/// Returns every step that applies, in the order in which to take them.
+#[must_use]
+pub fn next_steps(facts: &Facts) -> Vec<NextStep> {
+    use AlarmKind::{Corrupt, DiskFull, MissingLink, Other, Rival, ShortTimers};
     if facts.membership.names.is_empty() {
-        return NextStep::AskMember;
+        return vec![NextStep::AskMember];
     }
-    (facts.alarm_up_to(AlarmKind::Rival))
-        .or_else(|| facts.for_quorum())
-        .or_else(|| facts.alarm_up_to(AlarmKind::DiskFull))
-        .or_else(|| facts.for_members())
-        .or_else(|| facts.alarm_up_to(AlarmKind::MissingLink))
-        .or_else(|| facts.for_unhealthy_member())
-        .or_else(|| facts.for_learner_with_records())
-        .or_else(|| for_partitions(&facts.plan))
-        .or_else(|| facts.alarm_up_to(AlarmKind::Other))
-        .unwrap_or(NextStep::Nothing)
+    let mut steps = facts.for_alarms(Rival..=Rival);
+    steps.extend(facts.for_quorum());
+    steps.extend(facts.for_alarms(DiskFull..=DiskFull));
+    let is_led = facts.has_leader && facts.has_quorum();
+    if is_led {
+        steps.extend(facts.for_lost_members());
+        steps.extend(facts.for_newcomers());
+        steps.extend(facts.for_renamed_replacements());
+    } else if facts.has_quorum() {
+        let why =
+            "no leader is elected yet; if that lasts, check the connections between the members";
+        steps.push(NextStep::Wait(why.to_owned()));
+    }
+    steps.extend(facts.for_alarms(Corrupt..=MissingLink));
+    if is_led {
+        steps.extend(facts.for_unhealthy_members());
+        steps.extend(facts.for_groups());
+        steps.extend(facts.for_learners_with_records());
+        steps.extend(facts.for_plan());
+    }
+    // The leader or the nodes have yet to notice that no step is left.
+    if steps.is_empty() {
+        steps.extend(facts.goals.first().map(wait_for));
+    }
+    if steps.is_empty() && facts.alarms.iter().any(|alarm| alarm.kind.is_about_partitions()) {
+        steps.push(NextStep::Wait("the nodes are checking their partitions".to_owned()));
+    }
+    steps.extend(facts.for_alarms(ShortTimers..=Other));
+    steps
+}
+
+fn wait_for(goal: &MemberGoal) -> NextStep {
+    NextStep::Wait(format!("the leader is finishing `{goal}`, which shows the progress"))
 }
 
 impl Facts {
-    fn alarm_up_to(&self, kind: AlarmKind) -> Option<NextStep> {
-        let alarm = self.alarms.iter().min().filter(|alarm| alarm.kind <= kind)?;
-        Some(match alarm.kind.is_about_partitions() {
-            true => NextStep::Wait("the nodes are checking their partitions".to_owned()),
-            false => NextStep::Resolve(alarm.clone()),
-        })
+    fn for_alarms(&self, kinds: RangeInclusive<AlarmKind>) -> Vec<NextStep> {
+        let alarms = self.alarms.iter().filter(|alarm| kinds.contains(&alarm.kind));
+        BTreeSet::from_iter(alarms).into_iter().cloned().map(NextStep::Resolve).collect()
     }
 
     fn is(&self, id: MemberId, condition: &Condition) -> bool {
@@ -161,63 +234,102 @@ impl Facts {
         has_majority(&self.membership.voters) && has_majority(&self.membership.outgoing)
     }
 
+    fn is_lost(&self, id: MemberId) -> bool {
+        self.has_successor(id) || self.is(id, &Condition::Fenced)
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.has_quorum_without(|id| self.is_lost(id) || self.is_stopped(id))
+    }
+
     fn for_quorum(&self) -> Option<NextStep> {
-        let is_lost = |id| self.has_successor(id) || self.is(id, &Condition::Fenced);
-        if self.has_quorum_without(|id| is_lost(id) || self.is_stopped(id)) {
+        if self.has_quorum() {
             let stopped = self.names(|id| self.is_stopped(id) && !self.is_being_removed(id));
             return (!stopped.is_empty()).then_some(NextStep::Start(stopped));
         }
         let stopped = self.names(|id| self.is_stopped(id) && self.membership.is_voter(id));
         Some(match stopped.is_empty() {
-            true => NextStep::Recover(self.names(is_lost)),
+            true => NextStep::Recover(self.names(|id| self.is_lost(id))),
             false => NextStep::StartForQuorum(stopped),
         })
     }
 
-    fn for_members(&self) -> Option<NextStep> {
-        if !self.has_leader {
-            let why = "no leader is elected yet; if that lasts, check the connections between the members";
-            return Some(NextStep::Wait(why.to_owned()));
-        }
-        if let Some(name) = self.names(|id| self.is(id, &Condition::Fenced)).pop() {
-            return Some(NextStep::SetAside(name));
-        }
+    fn for_lost_members(&self) -> Vec<NextStep> {
+        let fenced = self.names(|id| self.is(id, &Condition::Fenced));
         let voters = self.names(|id| self.membership.is_voter(id));
-        let is_left_behind = |id: &&MemberId| {
-            self.has_successor(**id) && voters.contains(&self.membership.name_of(**id))
+        let is_left_behind = |id: &MemberId| {
+            self.has_successor(*id) && voters.contains(&self.membership.name_of(*id))
         };
-        if let Some(learner) = self.membership.learners.iter().find(is_left_behind) {
-            return Some(NextStep::Forget(*learner));
-        }
-        if let Some(name) =
-            self.names(|id| self.has_successor(id) && !self.is_being_removed(id)).pop()
-        {
-            return Some(NextStep::Replace(name));
-        }
+        let left_behind =
+            Vec::from_iter(self.membership.learners.iter().copied().filter(is_left_behind));
+        let replaced = self.names(|id| {
+            self.has_successor(id) && !self.is_being_removed(id) && !left_behind.contains(&id)
+        });
+        (fenced.into_iter().map(NextStep::SetAside))
+            .chain(left_behind.into_iter().map(NextStep::Forget))
+            .chain(replaced.into_iter().map(NextStep::Replace))
+            .collect()
+    }
+
+    fn is_being_added(&self, name: &str) -> bool {
+        self.goals.iter().any(|goal| goal.request().newcomer() == Some(name))
+    }
+
+    /// The empty nodes whose names no member has, and that no goal adds.
+    fn spare_nodes(&self) -> BTreeSet<String> {
+        let members = self.names(|_| true);
+        let is_spare = |name: &&String| !members.contains(name) && !self.is_being_added(name);
+        self.waiting.values().filter(is_spare).cloned().collect()
+    }
+
+    fn for_newcomers(&self) -> Vec<NextStep> {
         let lacks_newcomer = |goal: &&MemberGoal| {
             let mut known = self.waiting.iter().chain(&self.membership.names);
             goal.request().newcomer().is_some()
                 && !known.any(|(id, name)| goal.is_newcomer(*id, name))
         };
-        if let Some(goal) = self.goals.iter().find(lacks_newcomer) {
-            return Some(NextStep::StartNewcomer(goal.clone()));
+        let advances = |goal: &&MemberGoal| {
+            let waits_for_repair = self.holds_moves && goal.verb == Verb::LeaveWhenDrained;
+            !lacks_newcomer(goal) && !waits_for_repair && self.groups_without_quorum.is_empty()
+        };
+        (self.goals.iter().filter(lacks_newcomer).cloned().map(NextStep::StartNewcomer))
+            .chain(self.goals.iter().filter(advances).map(wait_for))
+            .chain(self.spare_nodes().into_iter().map(NextStep::Join))
+            .collect()
+    }
+
+    /// While a voter is down, no rule promotes a learner. Only the operator knows whether it replaces that voter.
+    fn for_renamed_replacements(&self) -> Vec<NextStep> {
+        let is_voter = |id| self.membership.is_voter(id);
+        let voters = self.names(is_voter);
+        let stopped =
+            self.names(|id| is_voter(id) && self.is_stopped(id) && !self.is_being_removed(id));
+        let mut learners = self.names(|id| !is_voter(id) && !self.is(id, &Condition::Down));
+        learners.retain(|name| !voters.contains(name) && !self.is_being_added(name));
+        let pairs = stopped.into_iter().zip(self.spare_nodes().into_iter().chain(learners));
+        pairs.map(|(lost, by)| NextStep::ReplaceWith { lost, by }).collect()
+    }
+
+    /// A stopped member may restore the quorum of a group, so it is started first.
+    fn for_groups(&self) -> Vec<NextStep> {
+        if !self.names(|id| self.is_stopped(id) && !self.is_being_removed(id)).is_empty() {
+            return Vec::new();
         }
-        if let Some(goal) = self.goals.first() {
-            return Some(NextStep::Wait(format!(
-                "the leader is finishing `{goal}`, which shows the progress"
-            )));
-        }
-        let members = self.names(|_| true);
-        self.waiting
-            .values()
-            .filter(|name| !members.contains(name))
-            .min()
-            .cloned()
-            .map(NextStep::Join)
+        self.groups_without_quorum.iter().cloned().map(NextStep::RecoverGroup).collect()
+    }
+
+    /// A connected node that has yet to join has a step of its own.
+    fn for_plan(&self) -> Vec<NextStep> {
+        let is_waiting = |node: &String| self.waiting.values().any(|name| name == node);
+        let mut steps = partition_steps(&self.plan);
+        steps.retain(
+            |step| !matches!(step, NextStep::StartOrUpgrade { node, .. } if is_waiting(node)),
+        );
+        steps
     }
 
     /// Only a voter can own a partition.
-    fn for_learner_with_records(&self) -> Option<NextStep> {
+    fn for_learners_with_records(&self) -> Vec<NextStep> {
         let stranded = self
             .alarms
             .iter()
@@ -232,55 +344,27 @@ impl Facts {
         let needed = BTreeSet::from_iter(
             self.plan.findings.iter().filter_map(Finding::best).chain(stranded).chain(revived),
         );
-        let learners = self.names(|id| !self.membership.is_voter(id));
+        let voters = self.names(|id| self.membership.is_voter(id));
+        let mut learners = self.names(|id| !self.is(id, &Condition::Down));
+        learners.retain(|name| !voters.contains(name));
         learners
             .into_iter()
-            .find(|name| needed.contains(name.as_str()) || self.plan.heirs.contains(name))
+            .filter(|name| needed.contains(name.as_str()) || self.plan.heirs.contains(name))
             .map(NextStep::Promote)
+            .collect()
     }
 
-    fn for_unhealthy_member(&self) -> Option<NextStep> {
-        self.conditions.iter().find_map(|(id, condition)| {
-            let Condition::Unhealthy(why) = condition else { return None };
-            let name = self.membership.name_of(*id);
-            Some(NextStep::Wait(format!(
-                "{name} is unhealthy ({why}); if that lasts, read its log"
-            )))
-        })
+    fn for_unhealthy_members(&self) -> Vec<NextStep> {
+        let step = |(id, condition): (&MemberId, &Condition)| {
+            let node = self.membership.name_of(*id);
+            match condition {
+                Condition::Busy(why) => Some(NextStep::Wait(format!(
+                    "{node} is not ready yet ({why}); if that lasts, read its log"
+                ))),
+                Condition::Unhealthy(why) => Some(NextStep::Inspect { node, why: why.clone() }),
+                Condition::Healthy | Condition::Fenced | Condition::Down => None,
+            }
+        };
+        self.conditions.iter().filter_map(step).collect()
     }
-}
-
-/// The part of [`next_step`] that follows from the plan of a repair.
-#[must_use]
-pub fn for_partitions(plan: &Plan) -> Option<NextStep> {
-    let with = |verdict| plan.findings.iter().filter(move |finding| finding.verdict() == verdict);
-    if let Some((name, why)) = plan.silent.first_key_value() {
-        return Some(NextStep::Wait(format!("{name} has not listed its partitions ({why})")));
-    }
-    if with(Verdict::Adopt).next().is_some() {
-        return Some(NextStep::Repair);
-    }
-    if let Some(topic) = plan.unsettled.first() {
-        return Some(NextStep::Wait(format!(
-            "the owners are preparing the directories of {topic}"
-        )));
-    }
-    let owners =
-        BTreeSet::from_iter(with(Verdict::Lost).map(|finding| finding.row.owner.node.clone()));
-    if !owners.is_empty() {
-        return Some(NextStep::FindDisks(Vec::from_iter(owners)));
-    }
-    // These two are final, so they wait until no further disk can return.
-    if let Some(topic) = plan.revivals.keys().next() {
-        return Some(NextStep::Revive(topic.clone()));
-    }
-    if let Some(finding) = with(Verdict::Conflict).next() {
-        let node = finding.best().unwrap_or(&finding.row.owner.node).to_owned();
-        return Some(NextStep::Choose { partition: finding.row.stamp.name.clone(), node });
-    }
-    let (node, directories) = plan.quarantined.first_key_value()?;
-    Some(NextStep::Archive {
-        node: node.clone(),
-        directories: directories.iter().cloned().collect(),
-    })
 }

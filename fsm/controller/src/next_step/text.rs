@@ -1,11 +1,15 @@
 //! The name and the wording of each step.
 
-use super::NextStep;
+use super::{GroupWithoutQuorum, NextStep};
+use crate::command_line::{arguments, option};
 use std::fmt;
 
 /// A step names at most this many directories.
 const NAMED_MAX: usize = 10;
 const RECOVER: &str = "follow \"The quorum is lost\" in operate/recovery.md of the manual";
+/// How to return a disk. Unlike starting a node on that disk, it strands no other disk.
+pub const RETURN_DISK: &str = "stop one member, copy the directories in that disk's data/topics into the member's \
+     data/topics without overwriting any, and start the member again";
 
 impl NextStep {
     /// A stable name for programs.
@@ -17,17 +21,38 @@ impl NextStep {
             Self::Wait(_) => "wait",
             Self::Start(_) | Self::StartForQuorum(_) | Self::StartNewcomer(_) => "start",
             Self::Recover(_) => "recover",
+            Self::RecoverGroup(_) => "recover_group",
+            Self::Inspect { .. } => "inspect",
+            Self::StartOrUpgrade { .. } => "start_or_upgrade",
             Self::SetAside(_) => "set_aside",
-            Self::Replace(_) => "replace",
+            Self::Replace(_) | Self::ReplaceWith { .. } => "replace",
             Self::Forget(_) => "forget",
             Self::Promote(_) => "promote",
             Self::Join(_) => "join",
             Self::Resolve(_) => "resolve_alarm",
             Self::Repair => "repair",
             Self::Revive(_) => "revive",
-            Self::Choose { .. } | Self::Reconsider { .. } => "choose_copy",
+            Self::Choose { .. } => "choose_copy",
+            Self::ChooseTopic { .. } => "choose_topic",
             Self::FindDisks(_) => "find_disks",
             Self::Archive { .. } => "archive",
+        }
+    }
+
+    /// The text of a step that follows others. Unless it is harmless, it warns that those may make it unnecessary.
+    #[must_use]
+    pub fn text_after_others(&self) -> String {
+        match self {
+            Self::Wait(_)
+            | Self::Start(_)
+            | Self::StartNewcomer(_)
+            | Self::Inspect { .. }
+            | Self::Join(_)
+            | Self::Promote(_)
+            | Self::Resolve(_) => self.to_string(),
+            _ => format!(
+                "An earlier step may make this one unnecessary, so check the health again first. {self}"
+            ),
         }
     }
 }
@@ -51,53 +76,117 @@ impl fmt::Display for NextStep {
                 names.join(", ")
             ),
             Self::StartNewcomer(goal) => format!(
-                "Start {}, which the leader is waiting to add. To continue without it, run `holdfast cluster cancel {}`.",
+                "Start {}, which the leader is waiting to add. To continue without it, run {}.",
                 goal.request().newcomer().unwrap_or(&goal.name),
-                goal.name
+                cluster("cancel", &goal.name)
             ),
-            Self::Recover(names) => format!(
-                "There is no quorum without the state of {}. During a restore, this means that the node which you asked was \
-                 not restored. Otherwise check that each has its latest data directory; `holdfast restore --undo` puts \
-                 back a state that was set aside. If those are lost, {RECOVER}.",
-                names.join(", ")
+            Self::Recover(names) => recover(names),
+            Self::RecoverGroup(group) => recover_group(group),
+            Self::Inspect { node, why } => format!(
+                "{node} is unhealthy ({why}). If that lasts, read its log, and see operate/troubleshooting.md of the manual."
+            ),
+            Self::StartOrUpgrade { node, why } => format!(
+                "Start {node}, or upgrade it if it runs, because it cannot list its partitions ({why}). Only if it is \
+                 permanently lost, run `holdfast partition repair {}`.",
+                option("--without", node)
             ),
             Self::SetAside(name) => format!(
                 "Stop the fenced member {name}, run `holdfast recover DIR --set-aside` on its data directory, and start \
                  it again. That keeps its partitions."
             ),
             Self::Replace(name) => format!(
-                "Run `holdfast cluster replace {name}`, because {name} runs without its old state. If its disk is only \
-                 not mounted, restart it on that disk instead."
+                "Run {}, because {name} runs without its old state. If its disk is only not mounted, restart it on that \
+                 disk instead.",
+                cluster("replace", name)
+            ),
+            Self::ReplaceWith { lost, by } => format!(
+                "Only if {lost} is permanently lost and {by} is its replacement, run `holdfast cluster replace {}`, which \
+                 gives its vote to {by}.",
+                arguments(lost, &option("--with", by))
             ),
             Self::Forget(id) => format!("Run `holdfast cluster forget {id}`, which removes the learner of an unfinished replacement."),
-            Self::Promote(name) => format!("Run `holdfast cluster promote {name}`, so that it can serve its partitions."),
-            Self::Join(name) => format!("Run `holdfast cluster join {name}`."),
+            Self::Promote(name) => format!("Run {}, so that it can serve its partitions.", cluster("promote", name)),
+            Self::Join(name) => format!("Run {}.", cluster("join", name)),
             Self::Resolve(alarm) => format!("Resolve the alarm on {alarm}."),
             Self::Repair => "Run `holdfast partition repair`, which adopts the newest copies.".to_owned(),
-            Self::Revive(topic) => format!(
-                "Run `holdfast partition repair --topic {topic}`, which brings back its partitions that are newer than \
-                 the metadata."
-            ),
-            Self::Choose { partition, node } => format!(
-                "Choose among the conflicting copies of {partition}, which `holdfast partition repair --dry-run` lists. \
-                 For the likeliest, run `holdfast partition repair --use {partition}={node}`. The others are kept."
-            ),
-            Self::Reconsider { partition, node } => format!(
-                "{node} has a longer copy of {partition} than the one that is served. To serve it instead, without the \
-                 records that were appended since the repair, run `holdfast partition repair --use {partition}={node} \
-                 --accept-loss`. Both copies are kept. Otherwise move its quarantined directory to an archive."
-            ),
-            Self::FindDisks(owners) => format!(
-                "The newest records of some partitions of {} may be on no member. If a former member still has its data \
-                 directory, run `holdfast recover DIR --set-aside` there and start it. Only if that disk is \
-                 permanently lost, run `holdfast partition repair --accept-loss`, which uses the best remaining copies.",
-                owners.join(", ")
-            ),
-            Self::Archive { node, directories } => format!(
-                "On {node}, move these directories from data/topics to an archive: {}. No partition uses them, but they \
-                 may have records that no other copy has, so do not delete them.",
-                directories[..directories.len().min(NAMED_MAX)].join(", ")
-            ),
+            Self::Revive(topic) => revive(topic),
+            Self::Choose { partition, node } => choose(partition, node),
+            Self::ChooseTopic { topic, nodes } => choose_topic(topic, nodes),
+            Self::FindDisks(owners) => find_disks(owners),
+            Self::Archive { node, directories } => archive(node, directories),
         })
     }
+}
+
+fn cluster(verb: &str, name: &str) -> String {
+    format!("`holdfast cluster {verb} {}`", arguments(name, ""))
+}
+
+fn recover(names: &[String]) -> String {
+    format!(
+        "There is no quorum without the state of {}. During a restore, this means that the node which you asked was \
+         not restored. Otherwise check that each has its latest data directory; `holdfast restore --undo` puts \
+         back a state that was set aside. If those are lost, {RECOVER}.",
+        names.join(", ")
+    )
+}
+
+fn recover_group(GroupWithoutQuorum { group, has_streams, absent }: &GroupWithoutQuorum) -> String {
+    let last_resort = match has_streams {
+        true => format!(
+            "{RECOVER}, which keeps the streams of one survivor. To discard all streams instead, run `holdfast stream \
+             abandon --group {group}`"
+        ),
+        false => "recover the group as its application describes".to_owned(),
+    };
+    format!(
+        "Group {group} has no quorum without its replicas on {}. Restart each of those nodes with its latest directory \
+         groups/{group}. Only if those directories are permanently lost, {last_resort}.",
+        absent.join(", ")
+    )
+}
+
+fn revive(topic: &str) -> String {
+    format!(
+        "Run `holdfast partition repair {}`, which brings back its partitions that are newer than the metadata.",
+        option("--topic", topic)
+    )
+}
+
+fn choose(partition: &str, node: &str) -> String {
+    format!(
+        "No copy of {partition} is known to have all its records. Choose among those that `holdfast partition repair --dry-run` \
+         lists. For the likeliest, run `holdfast partition repair {}`. The others are kept.",
+        option("--use", &format!("{partition}={node}"))
+    )
+}
+
+fn choose_topic(topic: &str, nodes: &[String]) -> String {
+    format!(
+        "Another topic was named {topic} after the backup, and its records are quarantined on {}. Only one of the two can \
+         have the name. To serve the other, first copy any records of the present {topic} that you need, because they are \
+         then deleted. Run `holdfast topic delete {}`, and then `holdfast partition repair {}`. To keep the present one \
+         instead, give up those quarantined directories by moving them out of the data directory.",
+        nodes.join(", "),
+        arguments(topic, ""),
+        option("--topic", topic)
+    )
+}
+
+fn find_disks(owners: &[String]) -> String {
+    format!(
+        "The newest records of some partitions of {} may be on no member. If their disk has survived, {RETURN_DISK}. \
+         Only if that disk is permanently lost, run `holdfast partition repair --accept-loss`, which uses the best \
+         remaining copies.",
+        owners.join(", ")
+    )
+}
+
+fn archive(node: &str, directories: &[String]) -> String {
+    format!(
+        "On {node}, move these directories from data/topics to an archive: {}. No partition uses them. Their \
+         records are served, were given up in a repair, or belong to no topic of this cluster. The last two kinds may \
+         exist nowhere else, so do not delete them.",
+        directories[..directories.len().min(NAMED_MAX)].join(", ")
+    )
 }

@@ -4,6 +4,7 @@
 //! that a restore expects have no id yet.
 
 use super::{Codec, InvalidGoals, PartitionGoals, parse_goals, stored};
+use crate::command_line::{arguments, option};
 use holdfast_consensus::duty::membership::MembershipRequest;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_fsm::{ReadError, View};
@@ -119,18 +120,17 @@ impl MemberGoal {
 /// The command that sets the goal.
 impl fmt::Display for MemberGoal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = &self.name;
-        f.write_str("holdfast cluster ")?;
-        match &self.verb {
-            Verb::Join => write!(f, "join {name}"),
-            Verb::JoinAsLearner => write!(f, "join {name} --learner"),
-            Verb::Promote => write!(f, "promote {name}"),
-            Verb::Leave => write!(f, "leave {name}"),
-            Verb::LeaveWhenDrained => write!(f, "leave {name} --drain"),
-            Verb::Forget => write!(f, "forget {name}"),
-            Verb::ReplaceWith(by) if by == name => write!(f, "replace {name}"),
-            Verb::ReplaceWith(by) => write!(f, "replace {name} --with {by}"),
-        }
+        let (verb, options) = match &self.verb {
+            Verb::Join => ("join", String::new()),
+            Verb::JoinAsLearner => ("join", "--learner".to_owned()),
+            Verb::Promote => ("promote", String::new()),
+            Verb::Leave => ("leave", String::new()),
+            Verb::LeaveWhenDrained => ("leave", "--drain".to_owned()),
+            Verb::Forget => ("forget", String::new()),
+            Verb::ReplaceWith(by) if *by == self.name => ("replace", String::new()),
+            Verb::ReplaceWith(by) => ("replace", option("--with", by)),
+        };
+        write!(f, "holdfast cluster {verb} {}", arguments(&self.name, &options))
     }
 }
 

@@ -102,6 +102,8 @@ pub struct Newcomer {
 pub struct Plan {
     /// The members whose copies are unknown, each with the reason.
     pub silent: BTreeMap<String, String>,
+    /// Those of them that run a build which can respond, so that waiting helps.
+    pub late: BTreeSet<String>,
     /// The partitions that need a repair.
     pub findings: Vec<Finding>,
     /// The topics with records in partitions that the metadata lacks, and those whose revival is not finished.
@@ -127,6 +129,7 @@ impl Plan {
         self.silent.is_empty()
             && self.findings.is_empty()
             && self.revivals.is_empty()
+            && self.namesakes.is_empty()
             && self.unsettled.is_empty()
     }
 

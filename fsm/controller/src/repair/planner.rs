@@ -36,6 +36,7 @@ impl<'a> Planner<'a> {
     ) -> Self {
         let mut plan = Plan { silent: census.silent.clone(), ..Plan::default() };
         plan.silent.retain(|name, _| !choices.without.contains(name));
+        plan.late = &census.late - &choices.without;
         let mut stock = BTreeMap::<_, TopicCopies>::new();
         for (owner, holdings) in &census.holdings {
             plan.quarantined.insert(owner.node.clone(), holdings.quarantined.clone());

@@ -3,7 +3,11 @@
 use crate::host::voters;
 use holdfast_consensus::MemberId;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
-use holdfast_controller::next_step::{Condition, Facts, NextStep, next_step};
+use holdfast_controller::next_step::{
+    Condition, Facts, NextStep, next_step, next_steps, partition_steps,
+};
+use holdfast_controller::records::Revival;
+use holdfast_controller::repair::Plan;
 
 #[derive(Copy, Clone, Debug, PartialEq)]
 enum State {
@@ -72,5 +76,52 @@ fn the_learner_of_an_abandoned_replacement_is_removed_first() {
         facts.membership.learners.push(MemberId(9));
         facts.membership.names.insert(MemberId(9), "n3".into());
         assert_eq!(next_step(&facts), NextStep::Forget(MemberId(9)));
+    }
+}
+
+fn actions(steps: &[NextStep]) -> Vec<&'static str> {
+    steps.iter().map(NextStep::action).collect()
+}
+
+#[test]
+fn every_step_is_listed_and_a_later_drastic_one_has_a_warning() {
+    use State::{Healthy, Stopped, Wiped};
+    let mut facts = facts(&[Healthy, Healthy, Healthy, Stopped, Wiped]);
+    for kind in [AlarmKind::Stranded, AlarmKind::ShortTimers] {
+        facts.alarms.push(Alarm { kind, node: "n1".into(), text: String::new() });
+    }
+    let steps = next_steps(&facts);
+    assert_eq!(actions(&steps), ["start", "replace", "resolve_alarm"]);
+    assert!(steps[1].text_after_others().contains("may make this one unnecessary"));
+}
+
+#[test]
+fn only_a_node_that_can_respond_is_waited_for() {
+    let mut plan = Plan { silent: [("n3".into(), "why".into())].into(), ..Plan::default() };
+    plan.revivals.insert("orders".into(), Revival::default());
+    assert_eq!(actions(&partition_steps(&plan)), ["start_or_upgrade"]);
+    plan.late.insert("n3".into());
+    assert_eq!(actions(&partition_steps(&plan)), ["wait"]);
+}
+
+#[test]
+fn nothing_is_archived_while_another_step_may_need_it() {
+    let mut plan = Plan::default();
+    plan.quarantined.insert("n1".into(), ["directory".into()].into());
+    assert_eq!(actions(&partition_steps(&plan)), ["archive"]);
+    plan.revivals.insert("orders".into(), Revival::default());
+    assert_eq!(actions(&partition_steps(&plan)), ["revive"]);
+}
+
+#[test]
+fn a_name_that_starts_with_a_hyphen_is_not_advised_as_a_flag() {
+    let cases = [
+        (NextStep::Revive("-t".into()), "repair --topic=-t`"),
+        (NextStep::Choose { partition: "-t/0".into(), node: "n1".into() }, "repair --use=-t/0=n1`"),
+        (NextStep::Join("-n".into()), "join -- -n`"),
+        (NextStep::ReplaceWith { lost: "-n".into(), by: "-m".into() }, "replace --with=-m -- -n`"),
+    ];
+    for (step, command) in cases {
+        assert!(step.to_string().contains(command), "{step}");
     }
 }

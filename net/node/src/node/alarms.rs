@@ -2,6 +2,7 @@
 
 use super::Node;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
+use holdfast_controller::command_line::arguments;
 use holdfast_fsm::{DiskUsage, View};
 use std::sync::Arc;
 
@@ -59,12 +60,13 @@ impl Node {
         let connected = peers.values().filter(|peer| peer.connections > 0);
         let present =
             Vec::from_iter(connected.map(|peer| &peer.hello.name).chain(members.values()));
-        let describe = |(node, count)| {
+        let describe = |(node, count): (String, u64)| {
             let mut text = format!("partitions stranded on an unreachable disk: {count}");
             if !present.contains(&&node) {
                 text += &format!(
-                    ". {SEE_REPAIR}. Only if the disk is permanently lost, `holdfast node drain {node} --lost` continues \
-                     from the best of them, or else without records"
+                    ". {SEE_REPAIR}. Only if the disk is permanently lost, `holdfast node drain {}` continues \
+                     from the best of them, or else without records",
+                    arguments(&node, "--lost")
                 );
             }
             Alarm { kind: AlarmKind::Stranded, node, text }

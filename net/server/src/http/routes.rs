@@ -143,7 +143,7 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::GET, "/v1/watch", Named, "Watch changes to keys and topics", |r, s| Handler::call(watch::watch, r, s)),
         route(Method::GET, "/v1/export", Export, "Export the whole state", |r, s| Handler::call(export::export, r, s)),
         route(Method::GET, "/v1/status", Cluster(Read), "Show every member, its role and its health", |r, s| Handler::call(status::status, r, s)),
-        route(Method::GET, "/v1/next-step", Cluster(Read), "Name the next step towards a healthy cluster", |r, s| Handler::call(status::next_step, r, s)),
+        route(Method::GET, "/v1/next-step", Cluster(Read), "Name the next steps towards a healthy cluster", |r, s| Handler::call(status::next_step, r, s)),
         route(Method::GET, "/v1/members", Cluster(Read), "List voters, learners and empty nodes waiting to join", |r, s| Handler::call(members::list, r, s)),
         route(Method::POST, "/v1/members/{name}/{verb}", Cluster(Admin), "Change a member: join, promote, leave, leave-when-drained, forget, replace, cancel or lead", |r, s| Handler::call(members::change, r, s)),
         route(Method::POST, "/v1/cluster/etcd", Cluster(Admin), "Permanently enable revision history and etcd's API", |r, s| Handler::call(cluster::enable_etcd, r, s)),

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use holdfast_service::Service;
-use holdfast_service::next_step::Advice;
+use holdfast_service::next_step::Steps;
 use holdfast_service::status::Status;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -39,6 +39,6 @@ pub(super) async fn status(
 pub(super) async fn next_step(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
-) -> Result<Json<Advice>, ApiError> {
-    Ok(Json(service.next_step(&cx).await?.into()))
+) -> Result<Json<Steps>, ApiError> {
+    Ok(Json(service.next_steps(&cx).await?.into()))
 }

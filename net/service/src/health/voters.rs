@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The roles of a replica that takes part in its group.
-const RAFT_ROLES: [&str; 4] = ["leader", "follower", "candidate", "pre-candidate"];
+pub(crate) const RAFT_ROLES: [&str; 4] = ["leader", "follower", "candidate", "pre-candidate"];
 
 /// The voters of a group, as one replica knows them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -107,7 +107,7 @@ impl Voters {
     }
 
     /// The members of both sets. One that is in both appears twice.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Voter> + Clone {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Voter> + Clone {
         self.voters.iter().chain(&self.outgoing_voters)
     }
 }

@@ -75,6 +75,11 @@ impl Advised<'_> {
             NextStep::Wait(why) if why.ends_with("read its log") => {
                 return relieve_full_disks(world);
             }
+            NextStep::Inspect { .. } => return relieve_full_disks(world),
+            // Every simulated node runs this build, and one that is stopped has an earlier step.
+            NextStep::StartOrUpgrade { .. } => return,
+            // No disk loses only a group, so its replicas are still starting.
+            NextStep::RecoverGroup(_) => return,
             NextStep::Nothing | NextStep::Wait(_) | NextStep::AskMember => return,
             NextStep::Start(names) | NextStep::StartForQuorum(names) => {
                 let stopped = names
@@ -86,7 +91,10 @@ impl Advised<'_> {
             }
             NextStep::StartNewcomer(goal) if self.machine(&goal.name).is_enabled.get() => return,
             NextStep::StartNewcomer(goal) => Command::Cancel(goal.name),
-            NextStep::Recover(_) | NextStep::SetAside(_) | NextStep::Forget(_) => {
+            NextStep::Recover(_)
+            | NextStep::SetAside(_)
+            | NextStep::ReplaceWith { .. }
+            | NextStep::Forget(_) => {
                 return world
                     .fail("health", format!("a drastic step is advised without a cause: {step}"));
             }
@@ -106,9 +114,8 @@ impl Advised<'_> {
             NextStep::Choose { partition, node } => {
                 Command::Repair(Choices { nodes: [(partition, node)].into(), ..nothing })
             }
-            NextStep::Reconsider { partition, node } => {
-                let nodes = [(partition, node)].into();
-                Command::Repair(Choices { nodes, accepts_loss: true, ..nothing })
+            NextStep::ChooseTopic { topic, nodes } => {
+                return nodes.iter().for_each(|node| give_up_topic(self.machine(node), &topic));
             }
             NextStep::FindDisks(owners) => {
                 if let Some(machine) =
@@ -145,6 +152,14 @@ impl Advised<'_> {
             _ => {}
         }
     }
+}
+
+/// Keeps the topic that has the name, by archiving the quarantined directories of the other.
+fn give_up_topic(machine: &Machine, topic: &str) {
+    let Some(node) = machine.node() else { return };
+    let mut directories = node.partition_alarms().quarantined;
+    directories.retain(|name| name.ends_with(&format!("-{topic}")));
+    archive(machine, &directories);
 }
 
 fn archive(machine: &Machine, directories: &[String]) {

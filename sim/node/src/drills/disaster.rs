@@ -411,7 +411,16 @@ async fn add_survivors(
     // A rule may have added the node as a learner.
     operator
         .follow_until(|step| {
-            !["wait", "start", "promote", "resolve_alarm"].contains(&step.action())
+            let before_repair = [
+                "wait",
+                "inspect",
+                "start",
+                "start_or_upgrade",
+                "recover_group",
+                "promote",
+                "resolve_alarm",
+            ];
+            !before_repair.contains(&step.action())
         })
         .await;
     let are_served = async || {

@@ -166,7 +166,7 @@ fn of_others(route: &Route) -> Option<Shape> {
         ("GET", "/v1/watch") => bytes("text/event-stream").query::<watch::WatchQuery>(),
         ("GET", "/v1/export") => bytes("application/octet-stream").query::<export::ExportQuery>(),
         ("GET", "/v1/status") => json::<service::status::Status>().query::<status::StatusQuery>(),
-        ("GET", "/v1/next-step") => json::<service::next_step::Advice>(),
+        ("GET", "/v1/next-step") => json::<service::next_step::Steps>(),
         ("GET", "/v1/members") => json::<service::members::Members>().query::<members::MembersQuery>(),
         ("POST", "/v1/members/{name}/{verb}") => {
             json::<service::members::MembersChanged>().at(MEMBER).query::<members::MembersQuery>()
