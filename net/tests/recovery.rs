@@ -290,7 +290,7 @@ fn a_lost_drain_after_a_restore_does_not_wait_for_the_repair_that_it_makes() {
     }
     next_step(&trio, "find_disks");
     done(&run(&trio, "node drain n3 --lost --yes --timeout 30"));
-    next_step(&trio, "none");
+    assert!(!done(&run(&trio, "partition list")).contains("n3"));
 }
 
 #[test]
@@ -315,14 +315,19 @@ fn a_running_command_does_not_undo_a_cancellation() {
     done(&run(&trio, "topic delete orders"));
     assert_cancelled(departure);
     assert_eq!(trio.voters(0).len(), 3);
-    // Without n2, the departure of n3 would leave no quorum, so it waits.
-    trio.stop(1);
-    sleep(Duration::from_secs(2));
-    let departure = cancel(&trio, &["cluster", "leave", "n3", "--yes"]);
-    trio.start(1, binary(), &[]);
-    assert_cancelled(departure);
+    trio.wipe(2);
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "replace");
+    eventually("the learner", || {
+        trio.call(0, "POST", "/v1/members/n3/replace?timeout_ms=1", &Value::Null);
+        (trio.roles(0).len() == 4).then_some(())
+    });
+    trio.stop(2);
+    let replacement = cancel(&trio, &["cluster", "replace", "n3"]);
+    trio.start(2, binary(), &[]);
+    assert_cancelled(replacement);
     sleep(Duration::from_secs(5));
-    assert_eq!(trio.voters(0).len(), 3);
+    assert_eq!(trio.roles(0).len(), 4);
 }
 
 #[test]
@@ -357,7 +362,7 @@ fn a_disk_returns_although_its_node_has_a_second_one() {
     let old = create_on(&trio, 2, "orders");
     trio.stop(2);
     let spare = dir.path().join("spare");
-    disk::rename(&old, &spare).expect("the disk works");
+    disk::move_dir(&old, &spare).expect("the disk works");
     disk::remove_dir_all(trio.data(2)).expect("the disk works");
     trio.start(2, binary(), &[]);
     next_step(&trio, "replace");
@@ -365,7 +370,7 @@ fn a_disk_returns_although_its_node_has_a_second_one() {
     create_on(&trio, 2, "today");
     assert!(next_step(&trio, "find_disks").contains("data/topics"));
     trio.stop(2);
-    disk::rename(&spare, &old).expect("the disk works");
+    disk::move_dir(&spare, &old).expect("the disk works");
     trio.start(2, binary(), &[]);
     next_step(&trio, "repair");
     done(&run(&trio, "partition repair --yes"));

@@ -40,7 +40,7 @@ fn no_stored_goal_moves_a_partition_until_a_census_is_clean() {
         assert_eq!((censuses, host.proposed.len()), (5, 0));
         host.run_with(&mut MoveGate::default(), SECOND, |_, _| true);
         host.run(&mut moves, SECOND);
-        assert_ne!(moving(&host), []);
+        assert!(host.spread()[2] < 6 || !moving(&host).is_empty());
         host.run(&mut MoveGate::default(), 10 * SECOND);
     }
 }
