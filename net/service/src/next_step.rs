@@ -5,6 +5,7 @@ use super::health::{GroupHealth, Health, ReplicaHealth};
 use super::status::{self, ClusterReport};
 use super::{Context, Need, Service, health};
 use holdfast_consensus::{ClusterId, MemberId};
+use holdfast_controller::alarms::Alarm;
 pub use holdfast_controller::alarms::AlarmKind;
 pub use holdfast_controller::next_step::NextStep;
 use holdfast_controller::next_step::{Condition, Facts, GroupWithoutQuorum, next_steps};
@@ -123,8 +124,17 @@ fn condition(report: &ClusterReport, id: MemberId, is_connected: bool) -> Condit
         return Condition::Fenced;
     }
     if let Some(why) = status.reason.clone() {
-        let takes_part = RAFT_ROLES.contains(&status.role.as_str()) && status.disk_full.is_none();
-        return if takes_part { Condition::Busy(why) } else { Condition::Unhealthy(why) };
+        let is_corrupt =
+            |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.node == status.name;
+        let has_fault = status.disk_full.is_some()
+            || !status.data["trouble"].is_null()
+            || report.alarms.list().iter().any(is_corrupt);
+        let takes_part = RAFT_ROLES.contains(&status.role.as_str());
+        return if takes_part && !has_fault {
+            Condition::Busy(why)
+        } else {
+            Condition::Unhealthy(why)
+        };
     }
     // A node knows its alarms only after its first check of the directories.
     let unchecked = (status.data["gate_open"] == false)

@@ -158,10 +158,9 @@ impl ClusterView {
             .filter(|(owner, _)| !self.ownership.wishes.is_lost(owner));
         let stranded = stranded.map(|(_, count)| count).sum::<u64>();
         if stranded > 0 {
-            let (who, remedy) = match self.is_live(name) || !self.members.contains(name) {
-                true => ("an earlier disk of ", RETURN_DISK),
-                false => ("", "bring it back"),
-            };
+            let who = if self.is_live(name) { "an earlier disk of " } else { "" };
+            let is_stopped = self.members.contains(name) && !self.is_live(name);
+            let remedy = if is_stopped { "bring it back" } else { RETURN_DISK };
             return Some(format!(
                 "{who}{name} does not answer, so no node can copy the records of its {stranded} {}: {remedy}, \
                  and follow `holdfast health`. Only if the disk is permanently lost, --lost abandons the records",
