@@ -14,6 +14,9 @@
 //! as the bootstrap node, if it can verify what that entry is. Otherwise the cluster would be lost
 //! if the bootstrap node's disk failed before that node became leader. Invariant: all logs of a
 //! cluster start with the same entry.
+//!
+//! Invariant: a node that [awaits a restored cluster](AwaitedRestore) takes no part in a bootstrap,
+//! and adopts only a cluster that was restored from its image.
 
 use crate::fault::{NEVER_OLDER, REPLACEMENT};
 use crate::handshake::Hello;
@@ -43,6 +46,36 @@ pub fn first_epoch(cluster: ClusterId, membership: &Membership) -> u64 {
         name.bytes().for_each(|byte| fold(byte.into()));
     }
     epoch.max(1)
+}
+
+/// Returns the recovery epoch of a cluster that is restored from the image with this fingerprint.
+/// It is as random as the id and never zero. It lets an empty member verify the image from a hello.
+#[doc(hidden)]
+#[must_use]
+pub fn restored_epoch(cluster: ClusterId, image: u64) -> u64 {
+    let fold = |epoch: u64, byte: u8| SplitMix64::new(epoch ^ u64::from(byte)).next_u64();
+    cluster.0.to_le_bytes().into_iter().fold(image, fold).max(1)
+}
+
+/// A restore that has left this node empty, because another member starts from the image.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedRestore {
+    /// The fingerprint of the image.
+    pub image: u64,
+    /// The member that starts from the image.
+    pub first: String,
+    /// The status while the node waits for that member.
+    pub waiting: String,
+    /// What to do about a cluster from another image.
+    pub mismatch: String,
+}
+
+/// The member that the sender of this hello waits for, if a restore has left the sender empty.
+#[doc(hidden)]
+#[must_use]
+pub fn awaited_member(hello: &Hello) -> Option<&str> {
+    hello.forming.as_ref()?.first()?.strip_prefix(RESTORE)
 }
 
 /// What to do after a hello.
@@ -98,6 +131,11 @@ pub struct Bootstrap {
     first: Option<Membership>,
     /// The label of the backup that the cluster starts from.
     backup: Option<String>,
+    /// Invariant: if it is set, `initial` is empty.
+    restore: Option<AwaitedRestore>,
+    /// The error message for each connected peer that a restore sets apart from this node. At most
+    /// `REPORTS_MAX`.
+    restored_apart: BTreeMap<String, String>,
 }
 
 #[doc(hidden)]
@@ -109,6 +147,8 @@ pub type Forming = Bootstrap;
 const REPORTS_MAX: usize = 2;
 /// Precedes the label of a backup, which a hello lists after the names. No name contains a space.
 const BACKUP: &str = "backup ";
+/// Precedes the member that a restored node waits for. Earlier releases see differing initial members.
+const RESTORE: &str = "restore by ";
 
 impl Bootstrap {
     /// Creates a waiting member. `initial` is `initial_members` in the configured order if the
@@ -129,6 +169,8 @@ impl Bootstrap {
             differing: BTreeMap::new(),
             first: None,
             backup: None,
+            restore: None,
+            restored_apart: BTreeMap::new(),
         }
     }
 
@@ -137,6 +179,16 @@ impl Bootstrap {
     #[must_use]
     pub fn restoring(self, backup: Option<String>) -> Self {
         Self { backup, ..self }
+    }
+
+    /// Waits for the cluster of this restore, if there is one, whatever the initial members are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaiting(self, restore: Option<AwaitedRestore>) -> Self {
+        match restore {
+            Some(_) => Self { restore, ..Self::new(&self.name, self.member, &[]) },
+            None => self,
+        }
     }
 
     /// Returns the first configuration of the cluster named by the last [`Step::Adopt`]. It is
@@ -150,6 +202,9 @@ impl Bootstrap {
     /// Returns the value for `forming` in this member's hello.
     #[must_use]
     pub fn advertised(&self) -> Option<Vec<String>> {
+        if let Some(restore) = &self.restore {
+            return Some(vec![format!("{RESTORE}{}", restore.first)]);
+        }
         let backup = self.backup.iter().map(|label| format!("{BACKUP}{label}"));
         (!self.initial.is_empty()).then(|| self.initial.iter().cloned().chain(backup).collect())
     }
@@ -160,7 +215,8 @@ impl Bootstrap {
         if let Some((cluster, known)) = self.former_ids.values().next() {
             return Step::Stranger(lost_directory_error(&self.name, self.member, *cluster, *known));
         }
-        if let Some(text) = self.not_listed.values().chain(self.differing.values()).next() {
+        let errors = [&self.not_listed, &self.restored_apart, &self.differing];
+        if let Some(text) = errors.into_iter().flat_map(BTreeMap::values).next() {
             return Step::Refuse(text.clone());
         }
         let missing: Vec<_> =
@@ -178,6 +234,16 @@ impl Bootstrap {
         self.former_ids.remove(&peer.name);
         self.not_listed.remove(&peer.name);
         self.differing.remove(&peer.name);
+        self.restored_apart.remove(&peer.name);
+        if let Some(text) = self.restore_mismatch(peer) {
+            if peer.name != self.name {
+                self.present.remove(&peer.name);
+            }
+            if self.restored_apart.len() < REPORTS_MAX {
+                self.restored_apart.insert(peer.name.clone(), text);
+            }
+            return self.step();
+        }
         if peer.cluster != ClusterId::default() {
             // The bootstrap node is no longer empty once it has created the cluster. A waiting
             // member therefore adopts any cluster that lists its id, and no other.
@@ -225,6 +291,32 @@ impl Bootstrap {
         self.step()
     }
 
+    /// The error if this node was restored and the peer's cluster is from elsewhere, or if only the
+    /// peer was restored.
+    fn restore_mismatch(&self, peer: &Hello) -> Option<String> {
+        let name = &peer.name;
+        if let Some(restore) = &self.restore {
+            let is_foreign = peer.cluster != ClusterId::default()
+                && peer.epoch != restored_epoch(peer.cluster, restore.image);
+            return is_foreign.then(|| {
+                format!(
+                    "{name} belongs to cluster {}, which was not restored from the same image: {}",
+                    peer.cluster, restore.mismatch
+                )
+            });
+        }
+        let first = awaited_member(peer)?;
+        let is_related =
+            first == self.name || self.initial.is_empty() || self.initial.contains(name);
+        is_related.then(|| {
+            format!(
+                "{name} was restored and waits for {first} to start from the image, but {} is \
+                 empty and was not restored. Stop it and restore it from the same image",
+                self.name
+            )
+        })
+    }
+
     /// The error for a peer that advertises other initial members or another backup.
     fn mismatch(&self, peer: &str, theirs: &[String]) -> Option<String> {
         let backup = theirs.last().and_then(|last| last.strip_prefix(BACKUP));
@@ -249,6 +341,7 @@ impl Bootstrap {
             self.present.remove(name);
         }
         self.differing.remove(name);
+        self.restored_apart.remove(name);
     }
 
     /// True if this node should report that the peer's cluster does not list it. Unrelated nodes
@@ -438,6 +531,41 @@ mod tests {
         assert_eq!(a.advertised(), None);
         assert_eq!(a.step(), Step::Wait { missing: vec![] });
         assert_eq!(a.hello(&empty("b", 2)), Step::Wait { missing: vec![] });
+    }
+
+    fn restored(name: &str, member: u64) -> Bootstrap {
+        let restore = AwaitedRestore {
+            image: 9,
+            first: "a".into(),
+            waiting: String::new(),
+            mismatch: String::new(),
+        };
+        Bootstrap::new(name, MemberId(member), &[name.into()]).awaiting(Some(restore))
+    }
+
+    #[test]
+    fn restored_node_takes_no_part_in_a_bootstrap() {
+        let b = restored("b", 2);
+        assert_eq!(b.step(), Step::Wait { missing: vec![] });
+        for initial in [names(), vec!["a".into()], Vec::new()] {
+            let mut a = Bootstrap::new("a", MemberId(1), &initial);
+            a.hello(&empty("c", 3));
+            let step = a.hello(&Hello { forming: b.advertised(), ..empty("b", 2) });
+            assert!(matches!(step, Step::Refuse(text) if text.contains("b was restored")));
+        }
+    }
+
+    #[test]
+    fn restored_node_adopts_only_a_cluster_from_its_image() {
+        let cluster = ClusterId(77);
+        let epoch = restored_epoch(cluster, 9);
+        let mut b = restored("b", 2);
+        for epoch in [5, restored_epoch(cluster, 8), restored_epoch(ClusterId(78), 9)] {
+            let step = b.hello(&Hello { epoch, ..member_of("a", 1, [1, 2, 3]) });
+            assert!(matches!(step, Step::Refuse(text) if text.contains("the same image")));
+        }
+        let step = b.hello(&Hello { epoch, ..member_of("a", 1, [1, 2, 3]) });
+        assert_eq!(step, Step::Adopt { cluster, epoch });
     }
 
     #[test]

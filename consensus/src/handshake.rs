@@ -44,7 +44,8 @@ pub struct Hello {
     /// loss.
     pub commit: Index,
     /// `initial_members`, if the member is empty, was started with `new` and is waiting to
-    /// bootstrap. Otherwise `None`.
+    /// bootstrap. A restored node that is still empty names the member that it waits for instead.
+    /// Otherwise `None`.
     pub forming: Option<Vec<String>>,
     /// The current configuration of `cluster`, or empty if there is none.
     pub membership: Membership,

@@ -8,6 +8,7 @@ use crate::critical::spawn_critical;
 use crate::peer::address::Addresses;
 use crate::peer::remote::Peer;
 use crate::wording::Change;
+use holdfast_consensus::bootstrap::awaited_member;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::duty::membership::KnownPeer;
 use holdfast_consensus::handshake::{Hello, HelloRefusal, PROTOCOL_VERSION, is_out};
@@ -98,7 +99,8 @@ impl Shared {
         self.check_removal(&me, configured, peer, settled);
         // A joining node discovers all members from the address of one.
         if has_cluster(peer) {
-            let joins = !has_cluster(&me) && me.forming.is_none();
+            let bootstraps = me.forming.is_some() && awaited_member(&me).is_none();
+            let joins = !has_cluster(&me) && !bootstraps;
             for (name, address) in
                 handshake.introduction.others.iter().filter(|(name, _)| *name != me.name)
             {

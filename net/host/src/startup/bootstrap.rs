@@ -18,7 +18,9 @@ const UPDATE_EVERY: Duration = Duration::from_secs(1);
 impl Startup {
     pub(super) fn forming(&self, member: MemberId) -> Bootstrap {
         let settings = &self.host.settings;
-        Bootstrap::new(&settings.name, member, &settings.bootstrap).restoring(self.backup.clone())
+        Bootstrap::new(&settings.name, member, &settings.bootstrap)
+            .restoring(self.backup.clone())
+            .awaiting(self.restore.clone())
     }
 
     /// Returns true once the directory belongs to a cluster, and false if the host was asked to stop first.
@@ -59,7 +61,8 @@ impl Startup {
                 }
                 // This is no error for a host that waits to be added.
                 Step::Refuse(text) => {
-                    self.report(&log_limiter, text, !settings.bootstrap.is_empty())
+                    let is_error = !settings.bootstrap.is_empty() && self.restore.is_none();
+                    self.report(&log_limiter, text, is_error)
                 }
                 Step::Stranger(text) => self.report(&log_limiter, text, true),
             }
@@ -99,6 +102,9 @@ impl Startup {
     }
 
     fn waiting_for(&self, missing: &[String]) -> String {
+        if let Some(restore) = &self.restore {
+            return restore.waiting.clone();
+        }
         let settings = &self.host.settings;
         match (settings.bootstrap.first(), missing) {
             (None, _) => settings.front_end.advise(Advice::AwaitJoin),

@@ -23,6 +23,7 @@ use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
 use crate::runner::{Opened, RealLog, Runner, Stopped};
 use crate::tls;
+use holdfast_consensus::bootstrap::AwaitedRestore;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
 use holdfast_consensus::replica::Replica;
@@ -57,6 +58,8 @@ pub struct Startup {
     pub disk: RealDisk,
     /// The label of the backup that an empty directory restores.
     pub(crate) backup: Option<String>,
+    /// The restore whose cluster an empty directory waits for. Set it before [`Self::listen`].
+    pub restore: Option<AwaitedRestore>,
     inbox: Inbox,
     /// Runs the transport and the event loop.
     executor: Arc<Executor>,
@@ -111,7 +114,7 @@ impl Startup {
                 }
             });
         }
-        Ok(Self { host, disk, backup: None, inbox, executor, remembered })
+        Ok(Self { host, disk, backup: None, restore: None, inbox, executor, remembered })
     }
 
     /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
