@@ -3,7 +3,7 @@
 //! The duty is level-triggered, so neither the end of a command nor a new leader interrupts a change.
 
 use crate::ownership::Ownership;
-use crate::records::{Codec, MemberGoal, MemberGoals, Verb, stored};
+use crate::records::{Codec, FormerMembers, MemberGoal, MemberGoals, Verb, stored};
 use crate::{Action, Context, Duty, Event, Proposal, Step};
 use holdfast_consensus::Micros;
 use holdfast_fsm::{Command, ReadError};
@@ -52,6 +52,11 @@ impl Duty for MemberChanges {
                 Command::KvCas { key: MemberGoals::KEY.into(), expected, value: open.encode() };
             return Ok(Action::Propose(vec![Proposal::Command(prune)]));
         }
+        if matches!(event, Event::Timer)
+            && let Some(settle) = settle_returned(cx)?
+        {
+            return Ok(Action::Propose(vec![Proposal::Command(settle)]));
+        }
         // The goals take turns, so that one which waits does not block the others.
         if let Some((goal, at)) =
             self.due.iter_mut().filter(|(_, at)| *at <= now).min_by_key(|(_, at)| *at)
@@ -61,6 +66,19 @@ impl Duty for MemberChanges {
         }
         Ok(if open.0.is_empty() { Action::Idle } else { Action::Wait(Self::POLL) })
     }
+}
+
+/// The command that records the return of former members, if any have joined.
+fn settle_returned(cx: &Context<'_>) -> Result<Option<Command>, ReadError> {
+    let expected = stored(cx.view, FormerMembers::KEY)?;
+    let Some(Ok(recorded)) = expected.as_deref().map(FormerMembers::decode) else {
+        return Ok(None);
+    };
+    let header = cx.view.held()?;
+    let mut former = recorded.clone();
+    former.settle_members(&header.membership, header.state_epoch);
+    let key = FormerMembers::KEY.into();
+    Ok((former != recorded).then(|| Command::KvCas { key, expected, value: former.encode() }))
 }
 
 fn can_advance(goal: &MemberGoal, cx: &Context<'_>) -> Result<bool, ReadError> {

@@ -9,18 +9,21 @@
 //! | `replaced` | [`Replaced`] |
 //! | `removed` | [`Removed`] |
 //! | `changes` | [`MemberGoals`] |
+//! | `former` | [`FormerMembers`] |
 //! | `partitions` | [`PartitionGoals`] |
 //! | `repairs/` | the [`Decision`] of each repaired partition |
 //! | `brokers/` | [`brokers::Registration`] and its lease |
 
 pub mod brokers;
 mod decisions;
+mod former;
 mod goals;
 mod member_goals;
 mod members;
 mod rules;
 
 pub use decisions::Decision;
+pub use former::FormerMembers;
 pub use goals::{Drain, PartitionGoals, Revival};
 pub use member_goals::{MemberGoal, MemberGoals, Verb};
 pub use members::{Removed, Replaced};
