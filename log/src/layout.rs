@@ -24,8 +24,10 @@ pub const INCOMPLETE: &str = "restore.incomplete";
 pub const RESTORED: &str = "restored.json";
 /// The name of that file afterwards.
 pub const SOURCE: &str = "source.json";
-/// The nodes that a restored member is to add, until it has recorded that in its state.
+/// The image and the members of a restore, until the node runs in the restored cluster.
 pub const EXPECTED_MEMBERS: &str = "expected-members.json";
+/// The members from before a restore or a recovery, until the node has recorded them in the new cluster.
+pub const FORMER_MEMBERS: &str = "former-members.json";
 /// The access policy of the cluster.
 pub const ACCESS: &str = "access.json";
 
@@ -53,7 +55,8 @@ pub enum Role {
 pub const FILES: &[(&str, &[Role])] = &[
     (IDENTITY, &[Member, Restored, Waiting]),
     (GROUPS, &[Node, Restored, Budgeted]),
-    (EXPECTED_MEMBERS, &[Node, Restored]),
+    (EXPECTED_MEMBERS, &[Node, Restored, Waiting]),
+    (FORMER_MEMBERS, &[Member, Restored, Waiting]),
     (ACCESS, &[Node, Waiting]),
     (IMPORT, &[Node]),
     (INCOMPLETE, &[Node]),

@@ -413,3 +413,130 @@ fn a_replacement_with_another_name_is_advised_and_gets_the_vote() {
     done(&run(&trio, command));
     assert_eq!(trio.voters(0), ["n1", "n2", "n6"]);
 }
+
+/// Waits until a node's status has all these words.
+fn waits_with(trio: &Cluster, node: u16, words: &[&str]) -> String {
+    eventually("the reason", || {
+        let reason = trio.local_status(node)?["reason"].as_str()?.to_owned();
+        words.iter().all(|word| reason.contains(word)).then_some(reason)
+    })
+}
+
+#[test]
+fn restored_nodes_wait_for_the_first_member_instead_of_bootstrapping() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    done(&run(&trio, "kv put key saved"));
+    trio.must(&["export", text(&image)]);
+    (0..3).for_each(|node| trio.wipe(node));
+    for node in [1, 2, 2] {
+        let report = done(&restore(&trio, node, &[text(&image)]));
+        assert!(report.contains("of cluster ") && report.contains("is dated 2"), "{report}");
+    }
+    let misnamed = restore(&trio, 1, &[text(&image), "--name", "n1"]);
+    assert!(last_words(&misnamed, 1).contains("belongs to n2"));
+    (0..3).for_each(|node| _ = trio.start(node, binary(), &["--cluster-state", "new"]));
+    sleep(Duration::from_secs(10));
+    waits_with(&trio, 0, &["was restored and waits for n1"]);
+    let reason = waits_with(&trio, 1, &["restored from", "waits for n1", "--members", "--undo"]);
+    assert!(!reason.contains("cluster_state"), "{reason}");
+    trio.stop_all();
+    for node in 1..3 {
+        done(&restore(&trio, node, &[text(&image), "--members", "n2,n3"]));
+        trio.start(node, binary(), &[]);
+    }
+    trio.ready(2);
+    assert_eq!(done(&trio.run_at(2, &["kv", "get", "key"])).trim(), "saved");
+}
+
+#[test]
+fn a_restored_node_joins_no_cluster_from_another_image() {
+    // The wrong image is on the first member, or on another one.
+    for wrong in [0, 1] {
+        let _testbed = Testbed::start();
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut trio = Cluster::of_three(dir.path(), &[]);
+        let [monday, tuesday] = ["monday", "tuesday"].map(|day| {
+            trio.must(&["kv", "put", "day", day]);
+            trio.must(&["export", text(&dir.path().join(day))]);
+            dir.path().join(day)
+        });
+        trio.stop_all();
+        for node in 0..3 {
+            done(&restore(&trio, node, &[text(if node == wrong { &monday } else { &tuesday })]));
+        }
+        trio.start_all();
+        sleep(Duration::from_secs(10));
+        waits_with(&trio, 1, &["not restored from the same image"]);
+        let health = run(&trio, "health");
+        assert!(!health.status.success() && stdout(&health).contains("the same image"));
+        trio.stop(wrong);
+        done(&restore(&trio, wrong, &[text(&tuesday)]));
+        trio.start(wrong, binary(), &[]);
+        trio.all_ready();
+        next_step(&trio, "none");
+        assert_eq!(trio.voters(0), ["n1", "n2", "n3"]);
+        assert_eq!(done(&run(&trio, "kv get day")).trim(), "tuesday");
+    }
+}
+
+/// Waits until a repair lacks the report of this former member, or until it lacks none.
+fn repair_expects(trio: &Cluster, name: Option<&str>) {
+    eventually("the census", || {
+        let repair = run(trio, "partition repair --yes");
+        let is_named = |name| stderr(&repair).contains(&format!("cluster cancel {name}"));
+        name.map_or(repair.status.success(), is_named).then_some(())
+    });
+}
+
+#[test]
+fn the_members_of_the_state_that_was_set_aside_are_expected_across_restores() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_one(dir.path(), &[]);
+    trio.must(&["export", text(&image)]);
+    trio.grow_to_three();
+    trio.stop_all();
+    // Only the old states list n3, and the second restore sets aside a state that does not.
+    for _ in 0..2 {
+        for node in 0..2 {
+            let data = trio.data(node);
+            let name = Cluster::name(node);
+            let place = ["--name", &name, "--data-dir", text(&data), "--members", "n1,n2"];
+            done(&holdfast(&[&["restore", text(&image)], &place[..]].concat()));
+            trio.start_seeded(node, &[]);
+        }
+        trio.ready(1);
+        next_step(&trio, "none");
+        done(&run(&trio, "health --strict"));
+        repair_expects(&trio, Some("n3"));
+        (0..2).for_each(|node| trio.stop(node));
+    }
+    (0..2).for_each(|node| trio.start_seeded(node, &[]));
+    trio.ready(1);
+    assert!(done(&run(&trio, "cluster cancel n3")).contains("is cancelled"));
+    repair_expects(&trio, None);
+}
+
+#[test]
+fn after_a_recovery_a_former_member_is_expected_until_it_has_joined_once() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.stop_all();
+    done(&holdfast(&["recover", text(&trio.data(0)), "--others-are-lost"]));
+    done(&holdfast(&["recover", text(&trio.data(1)), "--set-aside"]));
+    trio.start(0, binary(), &[]);
+    repair_expects(&trio, Some("n2"));
+    trio.start_seeded(1, &[]);
+    next_step(&trio, "join");
+    done(&run(&trio, "cluster join n2"));
+    sleep(Duration::from_secs(2));
+    done(&run(&trio, "cluster leave n2"));
+    repair_expects(&trio, Some("n3"));
+    done(&run(&trio, "cluster cancel n3"));
+    repair_expects(&trio, None);
+}

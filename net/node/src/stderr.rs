@@ -57,11 +57,20 @@ fn write_line(to: &mut impl Write, line: impl fmt::Display) {
     }
 }
 
+/// The formatter of times fails after the year 9999.
+const LATEST: Duration = Duration::from_micros(253_402_300_799_999_999);
+
 /// The current time as log lines show it: RFC 3339 in UTC, with microseconds.
 pub(crate) fn timestamp() -> String {
-    // The formatter fails after the year 9999.
-    let micros = holdfast_env::clock::wall().min(253_402_300_799_999_999);
-    humantime::format_rfc3339_micros(UNIX_EPOCH + Duration::from_micros(micros)).to_string()
+    let since = Duration::from_micros(holdfast_env::clock::wall());
+    humantime::format_rfc3339_micros(UNIX_EPOCH + since.min(LATEST)).to_string()
+}
+
+/// A time since 1970 in RFC 3339, in UTC and whole seconds.
+#[doc(hidden)]
+#[must_use]
+pub fn format_time(since: Duration) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since.min(LATEST)).to_string()
 }
 
 /// Formats a message like a JSON log line.

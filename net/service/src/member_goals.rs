@@ -5,14 +5,14 @@ use holdfast_consensus::duty::membership::resolve;
 use holdfast_controller::records::{MemberGoal, PartitionGoals, Verb};
 use holdfast_node::config::check_name;
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::operator::goals;
+use holdfast_node::operator::{former, goals};
 use holdfast_node::store::{newest_view, reading};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum GoalEdit {
-    /// Take no further step for the member. The steps so far remain.
+    /// Take no further step for the member, and stop expecting it after a restore. The steps so far remain.
     Cancel,
     /// Remove a draining member once it owns no partitions.
     LeaveWhenDrained,
@@ -42,11 +42,12 @@ impl Service {
         let open = node.member_goals().await?;
         let changed = match edit {
             GoalEdit::Cancel => {
+                let was_expected = former::withdraw(node, &[name.to_owned()].into()).await?;
                 goals::change_members(node, |goals| {
                     goals.0.retain(|goal| !goal.is_about(name, members))
                 })
                 .await?;
-                open.iter().any(|goal| goal.is_about(name, members))
+                was_expected || open.iter().any(|goal| goal.is_about(name, members))
             }
             GoalEdit::LeaveWhenDrained => {
                 let member = resolve(name, members)

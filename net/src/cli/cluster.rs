@@ -96,6 +96,8 @@ pub(super) enum ClusterCommand {
     ///
     /// The steps so far remain: a new node stays a learner, and a draining node keeps draining. A
     /// command that still waits for the change takes no further step, and fails.
+    ///
+    /// After a restore or a recovery, a repair also stops waiting for the former member with this name.
     #[command(verbatim_doc_comment)]
     Cancel {
         /// Name or id of the member

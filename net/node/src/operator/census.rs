@@ -160,6 +160,9 @@ pub async fn take(node: &Arc<Node>, partition: Option<&str>) -> Result<Census, E
             census.silent.insert(name.clone(), "it has not joined yet".to_owned());
         }
     }
+    for name in super::former::expected(node).await? {
+        census.silent.entry(name).or_insert_with_key(|name| super::former::reason(name));
+    }
     Ok(census)
 }
 

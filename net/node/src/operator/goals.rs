@@ -29,7 +29,7 @@ pub async fn change_members(node: &Node, change: impl Fn(&mut MemberGoals)) -> R
 }
 
 /// Changes a record with a compare-and-set.
-async fn update<R: Codec + Clone + PartialEq>(
+pub(super) async fn update<R: Codec + Clone + PartialEq>(
     node: &Node,
     key: &'static str,
     parse: Parse<R>,

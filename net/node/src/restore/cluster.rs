@@ -1,47 +1,20 @@
 //! Restores a whole cluster with the same command on every node.
 //!
 //! Each node verifies the image, checks its space and sets its old state aside. The first of the members imports the
-//! image, and adds the others once they run. Invariant: the restored state comes from one file, whatever the other
-//! members were given.
+//! image, and adds the others once they run. Invariant: the restored state comes from one file. The other members
+//! remember their image, and join only a cluster that was restored from the same one.
 
-use super::import::{Occupant, Origin, clear_unless_member, import_into, take_rest};
+use super::import::{Occupant, Origin, clear_for, import_into, take_rest};
 use super::space::{Room, lacks_space};
-use super::{RestoreError, of_image, open_owned, redundant_files, set_aside_without, unusable};
+use super::{Expected, RestoreError, former};
+use super::{of_image, open_owned, redundant_files, set_aside_without, unusable};
 use crate::config::check_name;
 use holdfast_env as env;
 use holdfast_fsm::backup::{Contents, Verifier};
 use holdfast_host::restore::files;
-use holdfast_log::layout::EXPECTED_MEMBERS;
-use holdfast_log::{Disk, DiskFile, RealDisk, inspect, whole};
-use serde::{Deserialize, Serialize};
+use holdfast_log::{Disk, RealDisk, inspect};
 use std::io::{self, Read};
 use std::path::Path;
-
-const EXPECTED_BYTES_MAX: u64 = 64 << 10;
-
-/// The content of [`EXPECTED_MEMBERS`].
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Expected {
-    /// The nodes to add.
-    pub(crate) members: Vec<String>,
-}
-
-impl Expected {
-    pub(crate) fn read(disk: &RealDisk) -> io::Result<Option<Self>> {
-        let text = whole::read(disk, EXPECTED_MEMBERS, EXPECTED_BYTES_MAX)?;
-        Ok(text.as_deref().map(serde_json::from_slice).transpose()?)
-    }
-
-    pub(super) fn write(&self, disk: &RealDisk) -> io::Result<()> {
-        let file = disk.create_private(EXPECTED_MEMBERS)?;
-        file.write_at(0, &serde_json::to_vec(self)?)?;
-        file.sync().and_then(|()| disk.sync_dir(""))
-    }
-
-    pub(crate) fn remove(disk: &RealDisk) -> io::Result<()> {
-        disk.unlink(EXPECTED_MEMBERS).and_then(|()| disk.sync_dir(""))
-    }
-}
 
 /// The result on one node.
 #[derive(Debug)]
@@ -62,7 +35,7 @@ pub fn restore_member(
     members: &[String],
 ) -> Result<Restored, RestoreError> {
     let failed = |error: io::Error| unusable(dir, &error);
-    let (first, others) = check_members(name, members)?;
+    let first = check_members(name, members)?;
     let mut verifier = Verifier::default();
     take_rest(&mut verifier, for_checking).map_err(|error| of_image(image_name, error))?;
     let footprint = verifier.footprint();
@@ -71,9 +44,7 @@ pub fn restore_member(
     env::create_disk(dir).map_err(failed)?;
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
     let occupant = Occupant::of_own_directory(&disk)?;
-    if matches!(occupant, Occupant::Member | Occupant::UnusedRestore) {
-        check_owner(&disk, name)?;
-    }
+    check_owner(&disk, occupant, name)?;
     let redundant = (occupant == Occupant::Member).then(|| redundant_files(&disk));
     let room = Room::of(&disk, redundant.as_deref()).map_err(failed)?;
     if let missing @ 1.. = room.missing(footprint, &contents) {
@@ -83,39 +54,51 @@ pub fn restore_member(
     if let Some(redundant) = redundant {
         set_aside_without(&disk, &redundant)?;
     }
+    let expected = Expected::new(&contents, name, members);
+    let remember = || {
+        former::remember(&disk, name, &contents.metadata.membership)?;
+        expected.write(&disk)
+    };
     if name == first {
-        let expected = Expected { members: others.to_vec() };
-        import_into((for_import, image_name), &disk, name, Origin::Restore(&expected))?;
+        import_into((for_import, image_name), &disk, name, Origin::Restore(&expected, &contents))?;
+    } else if occupant == Occupant::Nobody && identity_name(&disk).is_some_and(|it| it == name) {
+        // The node keeps its member id, which the restored cluster may have added already.
+        remember().map_err(failed)?;
     } else {
-        clear_unless_member(&disk)?;
+        clear_for(&disk, remember)?;
     }
     // An interrupted call may not have synced its last change.
     disk.sync_dir("").map_err(failed)?;
     Ok(Restored { contents, kept: files::last_member_set_aside(&disk).map_err(failed)? })
 }
 
-/// A wrong name could make two nodes the first member, or none. A corrupt identity does not prevent a restore.
-fn check_owner(disk: &RealDisk, name: &str) -> Result<(), RestoreError> {
-    match inspect::identity(disk) {
-        Ok(Some(owner)) if owner.name != name => Err(RestoreError::Rejected(format!(
-            "{} belongs to {} and not to {name}, so nothing was changed. To rename the node, first run \
+fn identity_name(disk: &RealDisk) -> Option<String> {
+    Some(inspect::identity(disk).ok()??.name)
+}
+
+/// A wrong name could make two nodes the first member, or none. A corrupt file does not prevent a restore.
+fn check_owner(disk: &RealDisk, occupant: Occupant, name: &str) -> Result<(), RestoreError> {
+    let owner = match occupant {
+        Occupant::Member | Occupant::UnusedRestore => identity_name(disk),
+        Occupant::Nobody => Expected::read(disk).ok().and_then(|it| Some(it?.restore?.name)),
+        Occupant::UnfinishedImport => None,
+    };
+    match owner.filter(|owner| owner != name) {
+        Some(owner) => Err(RestoreError::Rejected(format!(
+            "{} belongs to {owner} and not to {name}, so nothing was changed. To rename the node, first run \
              `holdfast recover DIR --set-aside`",
             disk.root().display(),
-            owner.name
         ))),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 
-/// Returns the first member and the others.
-fn check_members<'a>(
-    name: &str,
-    members: &'a [String],
-) -> Result<(&'a String, &'a [String]), RestoreError> {
+/// Returns the first member.
+fn check_members<'a>(name: &str, members: &'a [String]) -> Result<&'a String, RestoreError> {
     for member in members {
         check_name("members", member).map_err(|why| RestoreError::Rejected(why.to_string()))?;
     }
-    members.split_first().filter(|_| members.iter().any(|member| member == name)).ok_or_else(|| {
+    members.first().filter(|_| members.iter().any(|member| member == name)).ok_or_else(|| {
         RestoreError::Rejected(format!(
             "{name} is not among the members to restore ({}); give every node the same list with --members",
             members.join(", ")

@@ -4,10 +4,12 @@
 //! write until after the last. No node starts while it is there, and the next import discards what a killed one left.
 //! Invariant: the marker is created only where no member has run, so no state of a member is ever removed.
 
+use super::expected::fingerprint;
 use super::space::{Room, lacks_space};
 use super::{Expected, History, RestoreError, of_image, owned, random, restore_on, unusable};
 use crate::config::check_name;
 use holdfast_consensus::ClusterId;
+use holdfast_consensus::bootstrap::restored_epoch;
 use holdfast_consensus::rivals::descendant;
 use holdfast_env as env;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
@@ -15,7 +17,7 @@ use holdfast_host::internal::FrontEnd;
 use holdfast_host::restore::files::{is_data_dir, raft_state};
 use holdfast_log::disk::tree::{exists, remove_tree};
 use holdfast_log::layout::{
-    self, ACCESS, EXPECTED_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED, Role,
+    self, ACCESS, EXPECTED_MEMBERS, FORMER_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED, Role,
 };
 use holdfast_log::{Disk, IdentityState, RealDisk, inspect};
 use holdfast_partitions::plane::DATA_DIRS;
@@ -54,8 +56,8 @@ pub fn import_named(
 pub(super) enum Origin<'a> {
     /// The image must fit in this room. The size of a piped image is known only at its end.
     Import(Room),
-    /// It has checked the space. The member adds the expected nodes after its start.
-    Restore(&'a Expected),
+    /// It has verified these contents, and checked the space. The member adds the expected nodes after its start.
+    Restore(&'a Expected, &'a Contents),
 }
 
 /// Imports into a locked directory.
@@ -67,7 +69,13 @@ pub(super) fn import_into(
 ) -> Result<(Contents, ClusterId), RestoreError> {
     let failed = |e: io::Error| unusable(disk.root(), &e);
     let fresh = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
-    let new = History { cluster: Some(fresh), epoch: random()? };
+    let epoch = match origin {
+        Origin::Import(_) => random()?,
+        Origin::Restore(_, verified) => {
+            restored_epoch(descendant(verified.metadata.cluster, fresh), fingerprint(verified))
+        }
+    };
+    let new = History { cluster: Some(fresh), epoch };
     claim(disk, origin)?;
     let contents = restore_if_it_fits(image, disk, name, new, origin).map_err(|error| {
         error.map(|why| match discard(disk).and_then(|()| release(disk)) {
@@ -75,7 +83,7 @@ pub(super) fn import_into(
             Err(e) => format!("{why}; cleaning up failed too ({e}); run the import again"),
         })
     })?;
-    if let Origin::Restore(expected) = origin {
+    if let Origin::Restore(expected, _) = origin {
         expected.write(disk).map_err(failed)?;
     }
     release(disk).map_err(failed)?;
@@ -110,6 +118,9 @@ fn restore_if_it_fits(
     {
         return Err(lacks_space(disk, missing, "import into another directory with --data-dir"));
     }
+    if matches!(origin, Origin::Restore(_, verified) if *verified != contents) {
+        return Err(RestoreError::Environment(format!("{image_name} changed while it was read")));
+    }
     Ok(written.map(|()| contents)?)
 }
 
@@ -130,7 +141,7 @@ fn occupied(dir: &Path, why: &str) -> RestoreError {
 /// Whose Raft state a directory holds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum Occupant {
-    /// There is none, or only that of a node which has waited for a cluster.
+    /// There is none, or only that of a node which waits for a cluster.
     Nobody,
     UnfinishedImport,
     /// The result of a restore, on which no node has run.
@@ -160,13 +171,15 @@ impl Occupant {
         // An unreadable identity may be that of a member.
         let only_waited = matches!(inspect::identity(disk), Ok(Some(found)) if found.state == IdentityState::Empty)
             && state.iter().all(|name| layout::has(name, Role::Waiting));
+        let only_remembers =
+            state.iter().all(|name| [EXPECTED_MEMBERS, FORMER_MEMBERS].contains(name));
         Ok(if is_imported && state.contains(&IMPORT) {
             Self::UnfinishedImport
         } else if is_imported
             && [IDENTITY, EXPECTED_MEMBERS, RESTORED].iter().all(|name| state.contains(name))
         {
             Self::UnusedRestore
-        } else if state.is_empty() || only_waited {
+        } else if only_remembers || only_waited {
             Self::Nobody
         } else {
             Self::Member
@@ -182,6 +195,18 @@ pub(super) fn clear_unless_member(disk: &RealDisk) -> Result<bool, RestoreError>
     }
     clear(disk).and_then(|()| release(disk)).map_err(|error| unusable(disk.root(), &error))?;
     Ok(true)
+}
+
+/// Replaces Raft state that no member has used with the files that `write` creates. No node starts in between.
+pub(super) fn clear_for(
+    disk: &RealDisk,
+    write: impl FnOnce() -> io::Result<()>,
+) -> Result<(), RestoreError> {
+    if Occupant::of_own_directory(disk)? == Occupant::Member {
+        return Err(occupied(disk.root(), "it holds a member"));
+    }
+    let written = clear(disk).and_then(|()| write()).and_then(|()| release(disk));
+    written.map_err(|error| unusable(disk.root(), &error))
 }
 
 /// Clears the directory, unless it belongs to a member or to another program.

@@ -2,14 +2,16 @@
 
 mod cluster;
 pub mod etcd_file;
+mod expected;
+pub(crate) mod former;
 mod import;
 pub mod offline;
 pub mod recover;
 mod space;
 mod undo;
 
-pub(crate) use cluster::Expected;
 pub use cluster::{Restored, restore_member};
+pub(crate) use expected::Expected;
 pub use import::{import, import_named};
 pub use undo::undo;
 
@@ -166,7 +168,9 @@ fn restore_on(
     let unusable = |e: io::Error| BackupError::Home(HomeError::Disk(e.to_string()));
     backup::restore_through(verifier, image, |header: &Header| {
         let epoch = match header.group {
-            0 => rivals::mark(root, header.cluster, header.epoch).map(|()| new.epoch),
+            0 => former::remember(root, name, &header.membership)
+                .and_then(|()| rivals::mark(root, header.cluster, header.epoch))
+                .map(|()| new.epoch),
             _ => nonzero(),
         };
         let epoch = epoch.map_err(unusable)?;

@@ -7,7 +7,7 @@ use super::import::clear_unless_member;
 use super::{RestoreError, open_owned, unusable};
 use holdfast_host::restore::files;
 use holdfast_log::disk::tree::exists;
-use holdfast_log::layout::{IDENTITY, RECOVERY};
+use holdfast_log::layout::{EXPECTED_MEMBERS, IDENTITY, RECOVERY};
 use std::io;
 use std::path::Path;
 
@@ -22,7 +22,13 @@ pub fn undo(dir: &Path) -> Result<String, RestoreError> {
         return Err(rejected("has an unfinished recovery; run `holdfast recover` on it again"));
     }
     let folder = files::last_member_set_aside(&disk).map_err(failed)?;
-    let folder = folder.ok_or_else(|| rejected("has no state that was set aside"))?;
+    let Some(folder) = folder else {
+        let remedy = match exists(&disk, EXPECTED_MEMBERS).map_err(failed)? {
+            true => "; to abandon its restore, run `holdfast recover DIR --set-aside`",
+            false => "",
+        };
+        return Err(rejected(&format!("has no state that was set aside{remedy}")));
+    };
     // Files without an identity are those that an interrupted move has left.
     if !clear_unless_member(&disk)? && exists(&disk, IDENTITY).map_err(failed)? {
         return Err(rejected(&format!(

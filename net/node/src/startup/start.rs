@@ -5,6 +5,8 @@ use crate::node::history::History;
 use crate::node::store::{diverged, prepare_store, report_corruption, report_plan};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
+use crate::restore::Expected;
+use holdfast_consensus::bootstrap::AwaitedRestore;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId};
@@ -15,6 +17,7 @@ use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
 use holdfast_fsm::{MemoryShares, Metastore, StoreOptions};
 use holdfast_host::clock;
 use holdfast_host::internal::{Listener, Startup};
+use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_log::{Identity, RealDisk};
 use std::sync::Arc;
 
@@ -27,13 +30,16 @@ const COMMAND_BYTES: usize = 2 << 20;
 /// Runs until the node stops.
 pub(super) async fn run(
     node: &Arc<Node>,
-    startup: Startup,
+    mut startup: Startup,
     listener: Listener,
 ) -> Result<(), NodeError> {
     // These errors are not logged, because the caller prints them as the last line of the process.
     let mut directory = open_directory(node, startup.disk.clone())?;
     private::restrict(&node.config.data_dir);
     reject_newer_store(&startup.disk, directory.identity(), node.levels.newest)?;
+    if !directory.is_formed() {
+        startup.restore = awaited_restore(&startup.disk)?;
+    }
     startup.listen(&mut directory, listener)?;
     run_replica(node, startup, directory).await.inspect_err(|error| {
         if let NodeError::Stopped(reason) = error {
@@ -53,6 +59,16 @@ fn open_directory(node: &Node, disk: RealDisk) -> Result<Directory<RealDisk>, No
             }
             other => other.into(),
         }
+    })
+}
+
+/// Without its record, a restored node could bootstrap an empty cluster. So it does not start if that is unreadable.
+fn awaited_restore(disk: &RealDisk) -> Result<Option<AwaitedRestore>, NodeError> {
+    Expected::awaited(disk).map_err(|why| {
+        NodeError::Stopped(StopReason::NeedsOperator(format!(
+            "this node was restored, but {} cannot be read ({why}); run `holdfast restore` again",
+            disk.root().join(EXPECTED_MEMBERS).display()
+        )))
     })
 }
 

@@ -2,15 +2,18 @@
 
 use super::runner::{Runner, blocking};
 use crate::node::{MembershipOutcome, Node};
-use crate::operator::goals;
-use crate::restore::Expected;
-use crate::store::newest_view;
+use crate::operator::{former, goals};
+use crate::restore::{self, Expected};
+use crate::store::{newest_view, open_view};
 use holdfast_controller::Duty;
 use holdfast_controller::member_changes::MemberChanges;
 use holdfast_controller::records::{MemberGoal, Verb};
 use holdfast_env as env;
 use holdfast_host::internal::LogLimiter;
 use holdfast_log::RealDisk;
+use holdfast_log::layout::FORMER_MEMBERS;
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,23 +44,71 @@ pub(super) async fn run(node: Arc<Node>) {
     }
 }
 
-/// Ends once the nodes that a restore expects are goals of the cluster.
+/// Ends once the nodes that a restore adds are goals of the cluster, and none of this node's former members is expected.
 pub(super) async fn expect_restored_members(node: Arc<Node>, disk: RealDisk) {
     node.host.primary.state.wait_for(|state| state.caught_up || state.is_ending()).await;
     let rate_limit = LogLimiter::default();
+    let mut progress = Progress::default();
     while !node.published().is_ending() {
-        let Err(why) = record_expected(&node, &disk).await else { return };
-        if rate_limit.is_due("expected", &why) {
-            tracing::warn!("cannot add the other nodes of a restore yet: {why}");
+        match progress.advance(&node, &disk).await {
+            Ok(true) => return,
+            Err(why) if rate_limit.is_due("expected", &why) => {
+                tracing::warn!("cannot record the other nodes of a restore yet: {why}");
+            }
+            _ => {}
         }
         env::sleep(RETRY_AFTER).await;
     }
 }
 
-async fn record_expected(node: &Node, disk: &RealDisk) -> Result<(), String> {
-    let [for_reading, for_removal] = [disk.clone(), disk.clone()];
-    let read = blocking(move || Expected::read(&for_reading)).await.transpose();
-    let Some(expected) = read.map_err(|why| why.to_string())?.flatten() else { return Ok(()) };
+/// What this node has recorded since its start.
+#[derive(Default)]
+struct Progress {
+    /// The names in its file of former members, once the cluster has recorded them.
+    former: Option<BTreeSet<String>>,
+}
+
+impl Progress {
+    /// Returns true if nothing is left to do. The former members come first, so that every node which joins knows them.
+    async fn advance(&mut self, node: &Node, disk: &RealDisk) -> Result<bool, String> {
+        if self.former.is_none() {
+            let files = disk.clone();
+            let read = move || (restore::former::read(&files), Expected::read(&files));
+            let Some((names, expected)) = blocking(read).await else { return Ok(true) };
+            let recorded = record_former(node, names).await;
+            if let Some(expected) = expected.map_err(|why| why.to_string())? {
+                set_goals(node, &expected).await?;
+                change_files(node, disk, Expected::remove).await?;
+            }
+            self.former = Some(recorded?);
+        }
+        let Some(names) = self.former.as_mut().filter(|names| !names.is_empty()) else {
+            return Ok(true);
+        };
+        let view = open_view(node, true).map_err(|why| why.message)?;
+        let expected = former::expected_with(&view, names).await.map_err(|why| why.message)?;
+        let left = &*names & &expected;
+        if left != *names {
+            let kept = left.clone();
+            change_files(node, disk, move |disk| restore::former::write(disk, &kept)).await?;
+            *names = left;
+        }
+        Ok(names.is_empty())
+    }
+}
+
+async fn record_former(
+    node: &Node,
+    names: io::Result<BTreeSet<String>>,
+) -> Result<BTreeSet<String>, String> {
+    let names = names.map_err(|why| format!("{FORMER_MEMBERS}: {why}"))?;
+    if !names.is_empty() {
+        former::record(node, &names).await.map_err(|why| why.message)?;
+    }
+    Ok(names)
+}
+
+async fn set_goals(node: &Node, expected: &Expected) -> Result<(), String> {
     let view = newest_view(node, None).await.map_err(|why| why.message)?;
     let header = view.held().map_err(|why| why.to_string())?;
     let record = goals::change_members(node, |goals| {
@@ -72,8 +123,17 @@ async fn record_expected(node: &Node, disk: &RealDisk) -> Result<(), String> {
             goals.set(&goal, &header.membership);
         }
     });
-    record.await.map_err(|why| why.message)?;
+    record.await.map_err(|why| why.message)
+}
+
+/// Changes nothing once the node has released its directory.
+async fn change_files(
+    node: &Node,
+    disk: &RealDisk,
+    change: impl FnOnce(&RealDisk) -> io::Result<()> + Send + 'static,
+) -> Result<(), String> {
+    let disk = disk.clone();
     let unlocked = Arc::clone(&node.unlocked).read_owned().await;
-    let remove = move || if *unlocked { Ok(()) } else { Expected::remove(&for_removal) };
-    blocking(remove).await.transpose().map(drop).map_err(|why| why.to_string())
+    let change = move || if *unlocked { Ok(()) } else { change(&disk) };
+    blocking(change).await.transpose().map(drop).map_err(|why| why.to_string())
 }

@@ -5,10 +5,11 @@ use crate::cli::config::Sources;
 use crate::cli::{print_line, say};
 use clap::Args;
 use holdfast_host::config::path;
-use holdfast_node::config::ClusterState;
 use holdfast_node::restore::{Restored, restore_member, undo};
+use holdfast_node::stderr::format_time;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 #[derive(Args)]
 pub(in crate::cli) struct RestoreArgs {
@@ -53,13 +54,8 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     if !listed.is_empty() && !listed.contains(&name) {
         listed.push(name.clone());
     }
-    let members = if args.members.is_empty() { listed.clone() } else { names(&args.members) };
+    let members = if args.members.is_empty() { listed } else { names(&args.members) };
     let first = required(members.first(), "--members")?;
-    if settings.cluster_state == Some(ClusterState::New) && !listed.contains(first) {
-        return Err(Failure::usage(format!(
-            "{name} could bootstrap an empty cluster; remove its cluster_state, or add {first} to its initial_members"
-        )));
-    }
     if file == Path::new("-") || file.exists() && !file.is_file() {
         return Err(Failure::usage(
             "the image is verified before anything changes, so it must be a regular file",
@@ -67,6 +63,7 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     let mut for_checking = Input::open(&file, "verified", "restore")?;
     let mut for_import = Input::open(&file, "restored", "restore")?;
+    let modified = modified(&file);
     let image_name = for_checking.name.clone();
     let Restored { contents, kept } =
         restore_member([&mut for_checking, &mut for_import], &image_name, &dir, &name, &members)?;
@@ -81,14 +78,17 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     if args.json {
         let mut json = super::json(&contents);
         json["members"] = members.into();
+        json["modified"] = modified.into();
         json["kept"] = kept.into();
         print_line(&json.to_string());
         return Ok(());
     }
     print_line(&format!(
-        "The image has the state through {}: {}.",
+        "The image has the state of cluster {} through {}: {}. Its file is dated {}.",
+        contents.metadata.cluster,
         contents.metadata.last,
-        summary(&contents)
+        summary(&contents),
+        modified.as_deref().unwrap_or("at an unknown time")
     ));
     if let Some(kept) = kept {
         print_line(&format!("The previous state of {name} is in {kept}."));
@@ -99,6 +99,12 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         members.join(", ")
     ));
     Ok(())
+}
+
+/// The modification time of the file, in UTC. An image itself has no date.
+fn modified(file: &Path) -> Option<String> {
+    let since = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(format_time(since))
 }
 
 /// The names in a list whose items may have addresses, as in `initial_members`.
