@@ -34,10 +34,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has no link with member {{ $labels.member }}, which other nodes reach.'
+      # A restore changes the cluster id. The successor of a cluster has its addresses, or else it appears in its job
+      # and namespace after its last sample.
       - alert: HoldfastClusterDown
         expr: >-
           max by (cluster_id) (last_over_time(holdfast_raft_running[1d]) unless on (job, instance) holdfast_ready)
           unless max by (cluster_id) (holdfast_raft_running)
+          unless on (cluster_id) (
+            max by (job, namespace, cluster_id) (max_over_time(timestamp(holdfast_raft_running{group="0"})[1d:1m]))
+            < on (job, namespace) group_left
+            max by (job, namespace) (min by (job, namespace, cluster_id) (
+              min_over_time(timestamp(holdfast_raft_running{group="0",cluster_id!=""})[1d:1m])
+            ))
+          )
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -83,6 +83,15 @@ tests:
       - {eval_time: 6m, alertname: HoldfastClusterDown, exp_alerts: [
           {exp_labels: {severity: critical, cluster_id: a},
            exp_annotations: {summary: 'No node of cluster a reports metrics any more.'}}]}
+  - name: HoldfastClusterDown after a restore that changes every address
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_running{job="pods",instance="10.0.0.5:7600",cluster_id="old",group="0"}', values: '1 1 stale'}
+      - {series: 'holdfast_ready{job="pods",instance="10.0.0.5:7600"}', values: '1 1 stale'}
+      - {series: 'holdfast_raft_running{job="pods",instance="10.0.0.9:7600",cluster_id="restored",group="0"}', values: '_x4 1x20'}
+      - {series: 'holdfast_ready{job="pods",instance="10.0.0.9:7600"}', values: '_x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: HoldfastClusterDown, exp_alerts: []}
   - name: HoldfastNoMetrics
     interval: 1m
     input_series:
