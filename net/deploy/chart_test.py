@@ -14,7 +14,7 @@ import yaml
 
 HERE = Path(__file__).resolve().parent
 KINDS = {
-    "v1": ["ConfigMap", "PersistentVolumeClaim", "Pod", "Secret", "Service"],
+    "v1": ["ConfigMap", "PersistentVolume", "PersistentVolumeClaim", "Pod", "Secret", "Service"],
     "apps/v1": ["StatefulSet"],
     "batch/v1": ["CronJob", "Job"],
     "policy/v1": ["PodDisruptionBudget"],
@@ -38,10 +38,11 @@ def api_paths(objects):
         if group:
             groups.append({"name": group, "versions": [{"groupVersion": version, "version": "v1"}]})
         root = f"/apis/{version}" if group else "/api/v1"
-        resources = [{"name": plural(kind), "kind": kind, "namespaced": True} for kind in kinds]
+        resources = [{"name": plural(kind), "kind": kind, "namespaced": kind != "PersistentVolume"} for kind in kinds]
         paths[root] = {"groupVersion": version, "resources": resources}
         for kind in kinds:
-            path = f"{root}/namespaces/default/{plural(kind)}"
+            scope = "" if kind == "PersistentVolume" else "/namespaces/default"
+            path = f"{root}{scope}/{plural(kind)}"
             items = [{"apiVersion": version, **it} for it in objects if it["kind"] == kind]
             paths[path] = {"apiVersion": version, "kind": kind + "List", "items": items}
             paths.update({f"{path}/{it['metadata']['name']}": it for it in items})
@@ -112,6 +113,14 @@ def named(kind, name, **fields):
 def claim(name, size="10Gi"):
     spec = {"storageClassName": "standard", "resources": {"requests": {"storage": size}}}
     return named("PersistentVolumeClaim", name, spec=spec)
+
+
+def in_zones(name, *zones):
+    """A claim, and the volume that it is bound to."""
+    bound = claim(name)
+    bound["spec"]["volumeName"] = name
+    terms = [{"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]} for zone in zones]
+    return [bound, named("PersistentVolume", name, spec={"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}})]
 
 
 def data_claims(count):
@@ -257,6 +266,15 @@ class Restore(unittest.TestCase):
             self.assertIn("holdfast import", pod(objects, job)["containers"][0]["command"][-1])
             self.assertEqual(variables(pod(objects))["HOLDFAST_INITIAL_MEMBERS"].count(f"{name}="), 1)
 
+    def test_the_image_is_imported_by_a_pod_in_its_zone(self):
+        data = [it for number, zone in enumerate("abc") for it in in_zones(f"data-holdfast-{number}", zone)]
+        for zones, values, number in [("a", {}, 0), ("c", {}, 2), ("db", {}, 1), ("d", {"restorePod": 1}, 1)]:
+            objects = install([*data, *in_zones("images", *zones)], restore="images/a.image", **values)
+            mounting = [name for name in objects if name.endswith("-restore") and "images" in str(pod(objects, name))]
+            self.assertEqual(mounting, [f"Job/holdfast-{number}-restore"])
+        with self.assertRaisesRegex(Rejected, "no machine can mount images"):
+            install([*data, *in_zones("images", "d")], restore="images/a.image")
+
     def test_only_a_missing_claim_is_created(self):
         for count in [0, 1]:
             objects = install([claim("images"), *data_claims(count)], restore="images/a.image")
@@ -307,7 +325,7 @@ class Values(unittest.TestCase):
         self.assertNotIn("/data/holdfast", str(objects))
 
     def test_values_keep_their_meaning_in_any_type(self):
-        spec = pod(render(image={"tag": 20260101}, env={"A": 10_000_000, "B": False, "C": None}))
+        spec = pod(render(image={"tag": "20260101"}, env={"A": 10_000_000, "B": False, "C": None}))
         self.assertEqual(spec["containers"][0]["image"], "holdfast:20260101")
         self.assertEqual([variables(spec).get(name) for name in "ABC"], ["10000000", "false", None])
         self.assertEqual(render(replicas="5", stopWaitSeconds="9"), render(replicas=5, stopWaitSeconds=9))
@@ -316,6 +334,7 @@ class Values(unittest.TestCase):
     def test_unusable_values_are_rejected_by_name(self):
         for setting in [
             "admin=",
+            "admin=1234567",
             "admin=chart-backup",
             "backup.keep=0",
             "backup.shedule=@daily",
@@ -323,12 +342,14 @@ class Values(unittest.TestCase):
             "env.HOLDFAST_DATA_DIR=/home/holdfast",
             "env.HOLDFAST_HTTP_ADDR=0.0.0.0:80",
             "image.digest=abc",
+            "image.tag=110",
             "podSpec.containers={a}",
             "podSpec.volumes={a}",
             "replicaCount=5",
             "replicas=0",
             "replicas=8",
             "resources.memory=1Gi",
+            "restorePod=3",
             "setup=no",
             "stopWaitSeconds=5m",
             "storage.size=10GB",

@@ -54,9 +54,9 @@ spec:
   # No pod becomes ready without a quorum, so they must start together.
   podManagementPolicy: Parallel
   # Only with the feature gate MaxUnavailableStatefulSet does a rollout wait for every unready pod.
+  # The field maxUnavailable then defaults to 1. Without the gate, the API server would drop it.
   updateStrategy:
     type: RollingUpdate
-    rollingUpdate: {maxUnavailable: 1}
   selector:
     matchLabels: {app: holdfast}
   template:

@@ -1,4 +1,4 @@
-# The tag defaults to the chart's appVersion.
+# The tag defaults to the chart's appVersion. Quote a tag or a user name that looks like a number, or use --set-string.
 image: {repository: holdfast, tag: "", pullPolicy: IfNotPresent}
 # From 1 to 7. By default a new cluster gets 3 pods, and `helm upgrade` keeps their number.
 # Before you lower it by one, run `holdfast cluster leave --drain` for the pod with the highest number.
@@ -38,3 +38,6 @@ backup:
 
 # CLAIM/FILE: an image that `helm install` restores, once. Existing volumes keep their records and their old Raft state.
 restore: ""
+# The pod, from 0 to 2, whose volume receives an image from another claim. One machine must be able to mount both.
+# By default the chart compares their zones, which needs the permission to get PersistentVolumes.
+restorePod: ""

@@ -41,7 +41,13 @@ stringData: { {{- $key }}: {{ randAlphaNum 48 | quote }}}
 {{- $source := splitn "/" 2 .Values.restore }}
 {{- /* An image on a pod's volume is restored there, because two volumes may be on different machines. */}}
 {{- $inPlace := has (trimPrefix "data-" $source._0) $pods }}
-{{- if $inPlace }}{{ $first = trimPrefix "data-" $source._0 }}{{ end }}
+{{- if $inPlace }}
+{{- $first = trimPrefix "data-" $source._0 }}
+{{- else if regexMatch "^[0-2]$" (toString .Values.restorePod) }}
+{{- $first = print $name "-" .Values.restorePod }}
+{{- else if $pods }}
+{{- $first = include "holdfast.podBeside" (dict "root" . "claim" $source._0) }}
+{{- end }}
 {{- if and $connected (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $source._0)) }}
 {{- fail (printf "restore names the claim %s, which does not exist" $source._0) }}
 {{- end }}
