@@ -50,6 +50,7 @@ mod pods;
 mod prefixes;
 mod readiness;
 mod recovery;
+mod repair;
 mod retries;
 mod short_timers;
 mod stale_access;

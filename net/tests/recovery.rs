@@ -11,12 +11,12 @@ use std::process::Output;
 use std::time::Duration;
 
 /// Runs a command whose words contain no spaces.
-fn run(trio: &Cluster, line: &str) -> Output {
+pub(crate) fn run(trio: &Cluster, line: &str) -> Output {
     trio.run(&Vec::from_iter(line.split(' ')))
 }
 
 /// Waits until `health` names this action, and returns its text.
-fn next_step(trio: &Cluster, action: &str) -> String {
+pub(crate) fn next_step(trio: &Cluster, action: &str) -> String {
     eventually(action, || {
         let step = &parse_json(&stdout(&run(trio, "health --json")))["next_step"];
         step["text"].as_str().filter(|_| step["action"] == action).map(str::to_owned)
@@ -24,14 +24,14 @@ fn next_step(trio: &Cluster, action: &str) -> String {
 }
 
 /// The directory and the row of the first partition of a topic, if this node has a copy.
-fn copy_on(trio: &Cluster, node: u16, topic: &str) -> Option<(PathBuf, Value)> {
+pub(crate) fn copy_on(trio: &Cluster, node: u16, topic: &str) -> Option<(PathBuf, Value)> {
     let (_, listing) =
         trio.call(node, "GET", &format!("/v1/partitions?topic={topic}&here=true"), &Value::Null);
     let row = &listing["partitions"][0];
     Some((trio.data(node).join(row["here"]["dir"].as_str()?), row.clone()))
 }
 
-fn create_on(trio: &Cluster, node: u16, topic: &str) -> PathBuf {
+pub(crate) fn create_on(trio: &Cluster, node: u16, topic: &str) -> PathBuf {
     done(&run(trio, &format!("topic create {topic}")));
     let line = format!("partition move {topic}/0 --to {}", Cluster::name(node));
     eventually("the move", || run(trio, &line).status.success().then_some(()));
@@ -41,7 +41,7 @@ fn create_on(trio: &Cluster, node: u16, topic: &str) -> PathBuf {
 }
 
 /// Moves `orders` to a node, which adds a record.
-fn move_orders(trio: &Cluster, from: &Path, to: u16) {
+pub(crate) fn move_orders(trio: &Cluster, from: &Path, to: u16) {
     let path = format!("/v1/partitions/orders/0/move?to={}&timeout_ms=300", Cluster::name(to));
     assert_eq!(trio.call(0, "POST", &path, &Value::Null).0, 202);
     let (directory, row) = eventually("the target", || copy_on(trio, to, "orders"));
@@ -51,11 +51,11 @@ fn move_orders(trio: &Cluster, from: &Path, to: u16) {
     disk::write(from.join("closed"), "1").expect("the disk works");
 }
 
-fn records(trio: &Cluster, node: u16, topic: &str) -> Vec<u8> {
+pub(crate) fn records(trio: &Cluster, node: u16, topic: &str) -> Vec<u8> {
     eventually("the records", || disk::read(copy_on(trio, node, topic)?.0.join("records")).ok())
 }
 
-fn restore(trio: &Cluster, node: u16, more: &[&str]) -> Output {
+pub(crate) fn restore(trio: &Cluster, node: u16, more: &[&str]) -> Output {
     holdfast(
         &[&["restore", "--config", text(&trio.data(node).with_extension("toml"))], more].concat(),
     )
@@ -80,7 +80,7 @@ fn a_restore_and_a_repair_bring_back_a_moved_partition_and_a_newer_topic() {
     assert_eq!(trio.voters(0), ["n1", "n2", "n3"]);
     let rejection = last_words(&run(&trio, "partition move orders/0 --to n1 --lost"), 1);
     assert!(rejection.contains("n2 has a better copy"), "{rejection}");
-    done(&run(&trio, "partition repair --yes"));
+    assert!(last_words(&run(&trio, "partition repair --yes"), 1).contains("need a decision"));
     assert_eq!(records(&trio, 1, "orders"), b"ab");
     assert!(next_step(&trio, "revive").contains("--topic today"));
     done(&run(&trio, "partition repair --topic today --yes"));
@@ -192,7 +192,8 @@ fn a_lost_partition_waits_for_consent_and_continues_from_an_older_copy() {
             last_words(&run(&trio, "partition repair --accept-loss --yes"), 1)
                 .contains("--without n3")
         );
-        assert!(done(&run(&trio, "partition repair --without n3 --yes")).contains("was not found"));
+        let undecided = run(&trio, "partition repair --without n3 --yes");
+        assert!(undecided.status.code() == Some(1) && stdout(&undecided).contains("(not found)"));
         done(&run(&trio, &format!("{line} --timeout 30")));
         assert_eq!(records(&trio, 1, "orders"), b"a");
     }

@@ -28,6 +28,7 @@ use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::node::passes::Pass;
 use holdfast_node::operator::census::{self, current_plan};
+use holdfast_node::operator::former;
 use holdfast_node::store::{self, Reader, reading, scanning};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -66,6 +67,7 @@ impl Service {
         loop {
             let (view, plan) = current_plan(&self.node, choices).await?;
             let Some(why) = self.repair_round(cx, &view, &plan, choices).await? else {
+                former::withdraw(&self.node, &choices.without).await?;
                 let remaining = RepairPlan::of(&plan, choices);
                 return Ok(Routed::Local(Progress::Done(Repaired { done: true, remaining })));
             };

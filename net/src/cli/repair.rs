@@ -58,7 +58,8 @@ pub(super) async fn run(args: RepairArgs) -> Result<(), Failure> {
     if !client.json {
         print_line(&render(&plan));
     }
-    let has_work = has_work(&plan, &args);
+    // The cluster stops expecting a former member that is left out.
+    let has_work = has_work(&plan, &args) || !args.without.is_empty();
     if has_work && !args.plan.dry_run {
         if !args.plan.yes && !is_agreed()? {
             return Err(Failure::check("nothing was changed"));

@@ -3,7 +3,7 @@
 //! Invariant: a name is expected until a node joins under it, or until an operator withdraws it. Neither a further
 //! restore nor a node that reports its former members late changes that.
 
-use super::Codec;
+use super::{Codec, InvalidGoals, parse_goals};
 use holdfast_consensus::Membership;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -29,8 +29,8 @@ impl FormerMembers {
     ///
     /// # Errors
     /// If it is invalid.
-    pub fn parse(stored: Option<&[u8]>) -> Result<Self, serde_json::Error> {
-        stored.map_or_else(|| Ok(Self::default()), Self::decode)
+    pub fn parse(stored: Option<&[u8]>) -> Result<Self, InvalidGoals> {
+        parse_goals(Self::KEY, stored)
     }
 
     /// Expects those of the names that are neither members nor settled.

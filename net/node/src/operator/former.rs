@@ -65,15 +65,12 @@ async fn change(
     own: &BTreeSet<String>,
     withdrawn: &BTreeSet<String>,
 ) -> Result<(), Error> {
-    // An invalid record is not overwritten.
-    read_record(view).await?;
     let header = view.held()?;
-    let parse = |stored: Option<&[u8]>| FormerMembers::parse(stored).unwrap_or_default();
     let change = |former: &mut FormerMembers| {
         former.expect(own, &header.membership, header.state_epoch);
         withdrawn.iter().for_each(|name| former.settle(name, header.state_epoch));
     };
-    goals::update(node, FormerMembers::KEY, parse, change).await
+    goals::update(node, FormerMembers::KEY, FormerMembers::parse, change).await
 }
 
 fn was_restored(node: &Node) -> Result<bool, Error> {
@@ -83,7 +80,7 @@ fn was_restored(node: &Node) -> Result<bool, Error> {
 async fn read_record(view: &Reader) -> Result<FormerMembers, Error> {
     let row = reading(view, |view| view.kv_get(FormerMembers::KEY.as_bytes())).await??.value;
     FormerMembers::parse(row.map(|row| row.value).as_deref())
-        .map_err(|why| Error::internal(format!("{} cannot be parsed: {why}", FormerMembers::KEY)))
+        .map_err(|why| Error::conflict(why.to_string()))
 }
 
 /// The names that this node may not have recorded yet.

@@ -7,7 +7,7 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::records::Assignment;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
-use holdfast_node::operator::census;
+use holdfast_node::operator::{census, former};
 use holdfast_node::store::{self, Reader, newest_view, reading};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,9 @@ async fn complete_census(
     partition: Option<&str>,
     lost: &str,
 ) -> Result<Census, Error> {
-    let drains = reading(view, PartitionGoals::read).await??.draining;
+    let mut goals = reading(view, PartitionGoals::read).await??;
+    goals.retain(&view.held()?.membership);
+    let drains = goals.draining;
     let is_lost =
         |name: &str| name == lost || drains.get(name).is_some_and(|it| !it.lost_disks.is_empty());
     let census = census::take(node, partition).await?;
@@ -98,6 +100,10 @@ impl Service {
             })?;
             due.push((finding, source));
         }
-        self.reassign(cx, &view, &due, &BTreeSet::new()).await
+        let waits_for = self.reassign(cx, &view, &due, &BTreeSet::new()).await?;
+        if waits_for.is_none() {
+            former::withdraw(&self.node, &[lost.to_owned()].into()).await?;
+        }
+        Ok(waits_for)
     }
 }

@@ -76,10 +76,8 @@ impl Advised<'_> {
                 return relieve_full_disks(world);
             }
             NextStep::Inspect { .. } => return relieve_full_disks(world),
-            // Every simulated node runs this build, and one that is stopped has an earlier step.
-            NextStep::StartOrUpgrade { .. } => return,
-            // No disk loses only a group, so its replicas are still starting.
-            NextStep::RecoverGroup(_) => return,
+            // No simulated node runs an older build or loses only a group, so these pass.
+            NextStep::StartOrUpgrade { .. } | NextStep::RecoverGroup(_) => return,
             NextStep::Nothing | NextStep::Wait(_) | NextStep::AskMember => return,
             NextStep::Start(names) | NextStep::StartForQuorum(names) => {
                 let stopped = names

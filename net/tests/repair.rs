@@ -1,0 +1,145 @@
+//! A repair uses a copy without a question only if the copies' histories prove that it is the right one.
+
+use crate::common::status::last_words;
+use crate::common::{Cluster, Testbed, binary, disk, done, eventually, sleep, stdout, text};
+use crate::recovery::{copy_on, create_on, move_orders, next_step, records, restore, run};
+use serde_json::Value;
+use std::path::Path;
+use std::time::Duration;
+
+fn restore_all(trio: &mut Cluster, image: &Path) {
+    trio.stop_all();
+    (0..3).for_each(|node| drop(done(&restore(trio, node, &[text(image)]))));
+    trio.start_all();
+}
+
+/// Gives n3 an empty disk under its name.
+fn replace_n3(trio: &mut Cluster) {
+    trio.start(2, binary(), &[]);
+    next_step(trio, "replace");
+    done(&run(trio, "cluster replace n3"));
+}
+
+#[test]
+fn the_disk_of_an_unrelated_cluster_has_no_copies() {
+    let _testbed = Testbed::start();
+    let [production, staging] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let mut other = Cluster::of_three(staging.path(), &[]);
+    let foreign = create_on(&other, 2, "orders");
+    other.stop_all();
+    let mut trio = Cluster::of_three(production.path(), &[]);
+    let own = create_on(&trio, 2, "orders");
+    assert_eq!(own.file_name(), foreign.file_name(), "both clusters use the same numbers");
+    trio.wipe(2);
+    disk::create_dir(trio.data(2)).unwrap();
+    disk::copy(other.data(2).join("data"), trio.data(2).join("data")).unwrap();
+    replace_n3(&mut trio);
+    next_step(&trio, "find_disks");
+    assert!(!stdout(&run(&trio, "partition repair --dry-run")).contains("n3@"));
+    done(&run(&trio, "partition repair --accept-loss --yes"));
+    let (directory, _) = eventually("an empty copy", || copy_on(&trio, 2, "orders"));
+    assert!(!disk::exists(directory.join("records")));
+}
+
+#[test]
+fn the_target_of_an_unfinished_move_is_not_adopted() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let first = create_on(&trio, 0, "orders");
+    trio.must(&["export", text(&image)]);
+    move_orders(&trio, &first, 2);
+    let path = "/v1/partitions/orders/0/move?to=n2&timeout_ms=300";
+    assert_eq!(trio.call(0, "POST", path, &Value::Null).0, 202);
+    let (partial, _) = eventually("the target", || copy_on(&trio, 1, "orders"));
+    disk::write(partial.join("records"), "a").unwrap();
+    trio.stop(2);
+    let away = dir.path().join("away");
+    disk::move_dir(trio.data(2).join("data"), &away).unwrap();
+    trio.start(2, binary(), &[]);
+    trio.ready(2);
+    restore_all(&mut trio, &image);
+    next_step(&trio, "find_disks");
+    let plan = run(&trio, "partition repair --yes");
+    assert!(plan.status.code() == Some(1) && stdout(&plan).contains("(partial)"));
+
+    trio.stop(2);
+    for copy in disk::list(away.join("topics")).unwrap() {
+        let name = copy.file_name().unwrap();
+        disk::copy(&copy, trio.data(2).join("data/topics").join(name)).unwrap();
+    }
+    trio.start(2, binary(), &[]);
+    // A directory that an operator has copied lacks its history.
+    assert!(next_step(&trio, "choose_copy").contains("orders/0=n3"));
+    done(&run(&trio, "partition repair --use orders/0=n3 --yes"));
+    assert_eq!(records(&trio, 2, "orders"), b"ab");
+    next_step(&trio, "archive");
+}
+
+#[test]
+fn a_topic_that_was_created_again_is_not_archived() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 0, "orders");
+    trio.must(&["export", text(&image)]);
+    done(&run(&trio, "topic delete orders"));
+    disk::write(create_on(&trio, 1, "orders").join("records"), "new").unwrap();
+    restore_all(&mut trio, &image);
+    assert!(next_step(&trio, "choose_topic").contains("n2"));
+    last_words(&run(&trio, "partition repair --yes"), 1);
+    done(&run(&trio, "topic delete orders"));
+    next_step(&trio, "revive");
+    done(&run(&trio, "partition repair --topic orders --yes"));
+    assert_eq!(records(&trio, 1, "orders"), b"new");
+}
+
+#[test]
+fn a_command_with_lost_waits_for_every_other_member() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let first = create_on(&trio, 0, "orders");
+    trio.must(&["export", text(&image)]);
+    move_orders(&trio, &first, 2);
+    restore_all(&mut trio, &image);
+    next_step(&trio, "repair");
+    trio.stop(2);
+    sleep(Duration::from_secs(2));
+    for line in ["node resume n1 --lost", "partition move orders/0 --to n2 --lost"] {
+        let why = last_words(&run(&trio, &format!("{line} --timeout 4")), 3);
+        assert!(why.contains("n3 may have a copy"), "{why}");
+    }
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "repair");
+    done(&run(&trio, "partition repair --yes"));
+    assert_eq!(records(&trio, 2, "orders"), b"ab");
+}
+
+#[test]
+fn a_copy_that_returns_is_offered_until_the_operator_chooses_and_can_be_named() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 2, "orders");
+    let (_, old) = copy_on(&trio, 2, "orders").unwrap();
+    trio.stop(2);
+    done(&run(&trio, "partition move orders/0 --to n1 --lost --timeout 30"));
+    let (directory, _) = eventually("an empty copy", || copy_on(&trio, 0, "orders"));
+    disk::write(directory.join("records"), "x").unwrap();
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "choose_copy");
+    done(&run(&trio, "partition repair --use orders/0=n1 --yes"));
+    next_step(&trio, "archive");
+
+    // The node now has two copies, and the older one is chosen.
+    move_orders(&trio, &directory, 2);
+    done(&run(
+        &trio,
+        &format!("partition repair --use orders/0=n3@{} --accept-loss --yes", old["placed"]),
+    ));
+    assert_eq!(records(&trio, 2, "orders"), b"a");
+}
