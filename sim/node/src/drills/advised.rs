@@ -71,6 +71,19 @@ impl Advised<'_> {
         let world = self.world;
         let nothing = Choices::default();
         let command = match step {
+            NextStep::Wait(why) if why.contains("before the restore or recovery") => {
+                let name = why.split(' ').next().expect("it starts with the name");
+                let machine = self.machine(name);
+                if self.can_return(machine) {
+                    set_aside_on(world, machine).await;
+                    rejoin(machine);
+                    return sleep(2 * SECOND).await;
+                }
+                if machine.is_enabled.get() {
+                    return;
+                }
+                Command::Cancel(name.to_owned())
+            }
             // A node whose status cannot be read still logs its alarms.
             NextStep::Wait(why) if why.ends_with("read its log") => {
                 return relieve_full_disks(world);

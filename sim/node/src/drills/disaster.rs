@@ -24,6 +24,7 @@ use holdfast_consensus::{LogId, Micros};
 use holdfast_fsm::records::Assignment;
 use holdfast_log::Disk;
 use holdfast_log::home::SET_ASIDE_PREFIX;
+use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_node::restore::{History, offline, restore, restore_member, set_aside, undo};
 use holdfast_service::keys::ListKeys;
@@ -141,8 +142,12 @@ async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
     };
     let last_entry = || Survivor::read(machine, 0).map(|survivor| survivor.last);
     let before = last_entry();
+    // After an earlier restore, the log to compare with is already set aside.
+    let files = machine.disk().list(DATA_DIR).unwrap_or_default();
+    let is_repeated = files.iter().any(|file| file == EXPECTED_MEMBERS);
     let mut result = despite_power_loss(world, machine, command.clone()).await;
     if drill.slot.one_in("undoes", 3)
+        && !is_repeated
         && result.as_ref().is_ok_and(|restored| restored.kept.is_some())
     {
         // An attempt that was interrupted at its very end leaves nothing to undo.
@@ -160,6 +165,36 @@ async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
     }
     world.check("backup", result.map(drop).map_err(|why| format!("a restore fails: {why}")));
     world.cut_power(machine);
+}
+
+/// The operator is late, repeats the command, or first gives the node another image.
+async fn make_mistakes(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
+    let world = drill.world;
+    match drill.slot.pick("mistake", &["none", "late", "repeated", "wrong image"]) {
+        "late" => {
+            machine.is_enabled.set(false);
+            world.kill(machine);
+            sleep(20 * SECOND).await;
+        }
+        "repeated" => restore_on(drill, machine, image).await,
+        "wrong image" => {
+            let export = || export_folder(Path::new(DATA_DIR));
+            machine.is_enabled.set(false);
+            world.kill(machine);
+            let Some(Ok((_, other))) = world.run_command(machine, export).await else { return };
+            if other == image {
+                return;
+            }
+            restore_on(drill, machine, &other).await;
+            rejoin(machine);
+            sleep(5 * SECOND).await;
+            if machine.applied() > 0 {
+                world
+                    .fail("backup", format!("{} joins a cluster from another image", machine.name));
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Imports a corrupt copy of the image, which must be rejected, and then the image.
@@ -387,7 +422,10 @@ async fn add_survivors(
     }
     let mut survivors = [old.copies[first.number].clone(), records::copies(second)].concat();
     match image.filter(|_| !is_renamed) {
-        Some(image) => restore_on(drill, second, image).await,
+        Some(image) => {
+            make_mistakes(drill, second, image).await;
+            restore_on(drill, second, image).await;
+        }
         None => {
             move_long_log_away(world, second).await;
             set_aside_on(world, second).await;
