@@ -344,7 +344,14 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         waiter: &impl Waiter,
     ) -> Result<(), Keep> {
         let length = || self.host.length(place).ok_or(Keep::InUse);
-        let claim = Claim::MovedAway { copy, length: length()? };
+        let closed_at = length().or_else(|in_use| {
+            // No broker may ever close a copy that was given up, and it needs an operator either way.
+            let row = self.metadata.evidence(&Claim::CopyGone(copy.clone()))?.placement;
+            let forced_at =
+                row.and_then(|row| row.forced_at).filter(|at| *at > copy.placed.incarnation);
+            Err(forced_at.map_or(in_use, |at| Keep::Forced { at }))
+        })?;
+        let claim = Claim::MovedAway { copy, length: closed_at };
         let proved = self.guard.prove(claim.clone(), &self.metadata, &self.status());
         let permit = self.permit(claim, proved, questions, waiter).await?;
         let proof = permit.proof().clone();
