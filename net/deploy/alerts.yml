@@ -41,9 +41,9 @@ groups:
           max by (cluster_id) (last_over_time(holdfast_raft_running[1d]) unless on (job, instance) holdfast_ready)
           unless max by (cluster_id) (holdfast_raft_running)
           unless on (cluster_id) (
-            max by (job, namespace, cluster_id) (max_over_time(timestamp(holdfast_raft_running{group="0"})[1d:1m]))
+            max by (cluster_id, job, namespace) (max_over_time(timestamp(holdfast_raft_running{group="0"})[1d:1m]))
             < on (job, namespace) group_left
-            max by (job, namespace) (min by (job, namespace, cluster_id) (
+            max by (job, namespace) (min by (cluster_id, job, namespace) (
               min_over_time(timestamp(holdfast_raft_running{group="0",cluster_id!=""})[1d:1m])
             ))
           )

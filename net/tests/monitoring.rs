@@ -154,9 +154,11 @@ fn every_alert_has_a_firing_and_a_quiet_case_and_stays_within_one_cluster() {
         let words: Vec<_> = rule.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         let aggregates =
             words.iter().filter(|it| ["sum", "min", "max", "avg", "count"].contains(it));
+        // This alert looks for the newest cluster in a job on purpose, because that has replaced the others.
+        let across_clusters = usize::from(name == "HoldfastClusterDown");
         assert_eq!(
             aggregates.count(),
-            rule.matches(" by (cluster_id").count(),
+            rule.matches(" by (cluster_id").count() + across_clusters,
             "{name} mixes clusters"
         );
     }

@@ -48,6 +48,9 @@ pub(crate) fn move_orders(trio: &Cluster, from: &Path, to: u16) {
     disk::write(directory.join("records"), "ab").expect("the disk works");
     let path = format!("/v1/partitions/orders/0/complete?move={}&length=1", row["moving"]["move"]);
     assert_eq!(trio.call(0, "POST", &path, &Value::Null).0, 200);
+    eventually("the new owner", || {
+        (copy_on(trio, to, "orders")?.1["here"]["owns"] == true).then_some(())
+    });
     disk::write(from.join("closed"), "1").expect("the disk works");
 }
 
@@ -289,7 +292,7 @@ fn a_lost_drain_after_a_restore_does_not_wait_for_the_repair_that_it_makes() {
         done(&restore(&trio, node, &[text(&image), "--members", "n1,n2"]));
         trio.start(node, binary(), &[]);
     }
-    next_step(&trio, "find_disks");
+    assert!(next_step(&trio, "start_or_upgrade").contains("n3"));
     done(&run(&trio, "node drain n3 --lost --yes --timeout 30"));
     assert!(!done(&run(&trio, "partition list")).contains("n3"));
 }
@@ -487,7 +490,7 @@ fn a_restored_node_joins_no_cluster_from_another_image() {
 fn repair_expects(trio: &Cluster, name: Option<&str>) {
     eventually("the census", || {
         let repair = run(trio, "partition repair --yes");
-        let is_named = |name| stderr(&repair).contains(&format!("cluster cancel {name}"));
+        let is_named = |name| stderr(&repair).contains(&format!("--without {name}"));
         name.map_or(repair.status.success(), is_named).then_some(())
     });
 }

@@ -29,6 +29,8 @@ const PLUMBING: &[(&str, &str)] = &[
     ("admission", "precedes every generated write and barrier"),
     ("audit_request", "precedes every generated call"),
     ("audit_denied_key", "logs a request that a protocol has rejected"),
+    ("next_steps", "is the list whose first step next_step returns"),
+    ("pursue_change", "is change_member for a command that has been answered before"),
     ("recheck", "repeats the authentication of a request"),
     ("check_votes", "is a probe that the checker of membership calls"),
     ("metrics", "lends the counters to a protocol"),

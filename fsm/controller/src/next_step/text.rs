@@ -62,7 +62,7 @@ impl fmt::Display for NextStep {
         f.write_str(&match self {
             Self::Nothing => "none".to_owned(),
             Self::AskMember => "This node is not a member yet. Ask a member with `holdfast health --endpoint URL`. If \
-                 none runs, start the other nodes."
+                 none runs, start the other nodes. If this node waits for a restore, follow the reason that its status gives."
                 .to_owned(),
             Self::Wait(why) => format!("Wait, because {why}."),
             Self::Start(names) => format!(

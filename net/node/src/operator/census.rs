@@ -161,7 +161,7 @@ pub async fn take(node: &Arc<Node>, partition: Option<&str>) -> Result<Census, E
         }
     }
     for name in super::former::expected(node).await? {
-        census.silent.entry(name).or_insert_with_key(|name| super::former::reason(name));
+        census.silent.entry(name).or_insert_with(|| super::former::REASON.to_owned());
     }
     Ok(census)
 }

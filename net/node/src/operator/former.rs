@@ -21,12 +21,8 @@ pub async fn expected(node: &Node) -> Result<BTreeSet<String>, Error> {
 }
 
 /// Why a census lacks the directories of an [`expected`] node.
-pub(super) fn reason(name: &str) -> String {
-    format!(
-        "it was a member before the restore or recovery, and has not joined again; if its disk is permanently lost, run \
-         `holdfast cluster cancel {name}`"
-    )
-}
+pub(super) const REASON: &str =
+    "it was a member before the restore or recovery, and has not joined again";
 
 /// Stops expecting these nodes. Returns true if any of them was expected. It writes nothing otherwise.
 pub async fn withdraw(node: &Node, names: &BTreeSet<String>) -> Result<bool, Error> {

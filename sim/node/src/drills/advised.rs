@@ -71,9 +71,8 @@ impl Advised<'_> {
         let world = self.world;
         let nothing = Choices::default();
         let command = match step {
-            NextStep::Wait(why) if why.contains("before the restore or recovery") => {
-                let name = why.split(' ').next().expect("it starts with the name");
-                let machine = self.machine(name);
+            NextStep::StartOrUpgrade { node, .. } => {
+                let machine = self.machine(&node);
                 if self.can_return(machine) {
                     set_aside_on(world, machine).await;
                     rejoin(machine);
@@ -82,16 +81,18 @@ impl Advised<'_> {
                 if machine.is_enabled.get() {
                     return;
                 }
-                Command::Cancel(name.to_owned())
+                Command::Cancel(node)
             }
             // A node whose status cannot be read still logs its alarms.
             NextStep::Wait(why) if why.ends_with("read its log") => {
                 return relieve_full_disks(world);
             }
             NextStep::Inspect { .. } => return relieve_full_disks(world),
-            // No simulated node runs an older build or loses only a group, so these pass.
-            NextStep::StartOrUpgrade { .. } | NextStep::RecoverGroup(_) => return,
-            NextStep::Nothing | NextStep::Wait(_) | NextStep::AskMember => return,
+            // No simulated node loses only a group, so that step passes too.
+            NextStep::Nothing
+            | NextStep::Wait(_)
+            | NextStep::AskMember
+            | NextStep::RecoverGroup(_) => return,
             NextStep::Start(names) | NextStep::StartForQuorum(names) => {
                 let stopped = names
                     .iter()

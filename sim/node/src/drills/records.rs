@@ -58,8 +58,11 @@ pub(super) fn are_served(
         let copies =
             machine.copies.borrow().as_ref().map(|it| it.of(&row.topic.name, row.partition));
         let is_open = copies.unwrap_or_default().iter().any(|it| it.state().is_writable());
+        // Its node cannot know how a move ended that the lost history had started. So the copy must wait for the repair.
+        let waits = machine.node().is_some_and(|it| it.report().has_lost(&row.stamp))
+            && has_started_to_move(world, row);
         ensure!(
-            is_open && found >= Some(acknowledged),
+            (is_open || waits) && found >= Some(acknowledged),
             "{name} (open: {is_open}) has {found:?} of {acknowledged:?} records"
         );
         world.mark("records-restored");
@@ -81,6 +84,14 @@ pub(super) fn are_served(
         );
     }
     Ok(())
+}
+
+fn has_started_to_move(world: &World, row: &Assignment) -> bool {
+    let log = &world.ledger.borrow().metadata;
+    let is_moving =
+        |it: &Assignment| it.stamp.incarnation == row.stamp.incarnation && it.target.is_some();
+    (row.stamp.incarnation..=log.end())
+        .any(|index| log.model(index).assignments().iter().any(is_moving))
 }
 
 /// Every partition has a directory. If the copy of its last owner in the lost history has survived, it has those records.
