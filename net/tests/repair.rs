@@ -143,3 +143,19 @@ fn a_copy_that_returns_is_offered_until_the_operator_chooses_and_can_be_named() 
     ));
     assert_eq!(records(&trio, 2, "orders"), b"a");
 }
+
+#[test]
+fn a_duplicate_of_the_served_copy_is_settled() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let original = create_on(&trio, 2, "orders");
+    trio.stop(1);
+    let name = original.file_name().unwrap();
+    disk::copy(&original, trio.data(1).join("data/topics").join(name)).unwrap();
+    trio.start(1, binary(), &[]);
+    next_step(&trio, "choose_copy");
+    done(&run(&trio, "partition repair --use orders/0=n3 --yes"));
+    assert_eq!(records(&trio, 2, "orders"), b"a");
+    next_step(&trio, "archive");
+}

@@ -196,8 +196,7 @@ async fn start_move(
     let is_missing = !has_records && live.contains(&row.owner);
     let at_once =
         is_missing || lost && store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
-    let is_replaced =
-        |target: &Owner| is_missing || at_once && target.node == to && live.contains(target);
+    let is_replaced = |target: &Owner| is_missing || at_once && target.node == to;
     let incarnation = match row.target.as_ref().filter(|it| !is_replaced(&it.owner)) {
         Some(target) if target.owner.node == to => target.stamp.incarnation,
         Some(target) => {

@@ -144,21 +144,17 @@ impl Here {
     /// The directory that this node has for a partition, as its owner or else as the target of a move.
     ///
     /// Invariant: a broker sees its directory only once the copy's history has recorded this placement.
-    fn of(row: &Assignment, node: &Node, at: ReadAt) -> Result<Option<Self>, Error> {
+    fn of(row: &Assignment, node: &Node, at: ReadAt) -> Option<Self> {
         let data_dir = &node.config().data_dir;
         let me = node.owner();
-        let Some((copy, storage)) = wanted(row, &me).next().zip(node.partitions()) else {
-            return Ok(None);
-        };
+        let (copy, storage) = wanted(row, &me).next().zip(node.partitions())?;
         let place = Place::of(&copy);
-        let unrecorded = |why| {
-            Error::unavailable(format!("cannot record the placement of {}: {why}", row.stamp.name))
-        };
-        if !exists(data_dir, &place) || !storage.record(&copy, row, at).map_err(unrecorded)? {
-            return Ok(None);
+        // The reconciler reports the same error, and the broker must still see its other partitions.
+        if !exists(data_dir, &place) || storage.record(&copy, row, at) != Ok(true) {
+            return None;
         }
         let empty = is_empty(data_dir, &place).is_ok_and(|is_empty| is_empty);
-        Ok(Some(Self { owns: row.owner == me, dir: place.dir(), empty }))
+        Some(Self { owns: row.owner == me, dir: place.dir(), empty })
     }
 }
 
@@ -186,14 +182,11 @@ impl Service {
                 rows.get(limit - 1).map(|row| format!("{}/{}", row.topic.name, row.partition));
             let shown = |row: &Assignment| {
                 let is_lost = list.here && report.has_lost(&row.stamp);
-                let here = match list.here && !is_lost {
-                    true => Some(Here::of(row, &node, at)?),
-                    false => list.here.then_some(None),
-                };
-                Ok(Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) })
+                let here = list.here.then(|| Here::of(row, &node, at).filter(|_| !is_lost));
+                Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) }
             };
             Ok(Partitions {
-                partitions: rows.iter().map(shown).collect::<Result<_, Error>>()?,
+                partitions: rows.iter().map(shown).collect(),
                 next,
                 applied: at.applied,
                 told_by: me.node.clone(),

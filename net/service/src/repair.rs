@@ -16,7 +16,7 @@ use holdfast_controller::Proposal;
 use holdfast_controller::moves::partition_ref;
 use holdfast_controller::ownership::Ownership;
 use holdfast_controller::records::{Codec, Decision};
-use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source};
+use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source, age};
 use holdfast_env as env;
 use holdfast_fsm::assign::Reassign;
 use holdfast_fsm::command::{SetTarget, kind};
@@ -173,7 +173,10 @@ impl Service {
         let audit =
             self.audit(cx, [format!("repair {} on {}", row.stamp.name, target.node).into()]);
         let decided = decide(&self.node, view, &row.stamp.name, from, &finding.judgement).await;
-        let stays = from.is_some() && from == finding.served.as_ref();
+        // A decision names placements, so the served copy needs a new one to differ from a duplicate.
+        let is_duplicated =
+            finding.judgement.copies.iter().filter(|it| it.placed == age(&row.stamp)).count() > 1;
+        let stays = from.is_some() && from == finding.served.as_ref() && !is_duplicated;
         if stays || decided.is_err() {
             audit.finish_command(&decided);
             return decided.map(|_| None);

@@ -44,6 +44,8 @@ pub struct Census {
     pub silent: BTreeMap<String, String>,
     /// Those of them that run a build which can respond, so that waiting helps.
     pub late: BTreeSet<String>,
+    /// Those of them that are connected, with their volumes.
+    pub running: BTreeSet<Owner>,
 }
 
 /// A partition that needs a repair.

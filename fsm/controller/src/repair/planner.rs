@@ -84,6 +84,10 @@ impl<'a> Planner<'a> {
         let (basis, copies) = self.take(&row);
         let census = self.census;
         self.placed.insert(row.stamp.name.clone());
+        // Its owner may be serving it, even if the operator leaves that node out.
+        if census.running.contains(&row.owner) {
+            return;
+        }
         let holdings = census.holdings.get(&row.owner);
         let is_served = holdings.is_some_and(|holdings| !holdings.missing.contains(&basis.placed));
         let served = copies

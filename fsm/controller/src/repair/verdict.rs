@@ -95,7 +95,10 @@ impl Basis<'_> {
         let are_counted = copies.iter().all(|copy| copy.length.is_some());
         let mut copies = copies.to_vec();
         copies.sort_by_key(|copy| {
-            let is_given_up = self.settled.contains(&copy.number()) && copy.placed != self.placed;
+            // A forced move has left it behind. It is suggested only if it is still open, and counted.
+            let was_left = self.forced_at > Some(copy.number()) && (copy.has_moved || !are_counted);
+            let is_given_up =
+                was_left || self.settled.contains(&copy.number()) && copy.placed != self.placed;
             let length = copy.length.filter(|_| are_counted);
             let is_whole = copy.source().is_none() && !copy.is_discarded;
             (copy.has_records(), !is_given_up, length, is_whole, !copy.has_moved, copy.placed)

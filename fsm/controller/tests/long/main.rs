@@ -13,7 +13,7 @@ use holdfast_controller::repair::{Choices, PartitionCopy, Plan, Source, Verdict}
 use model::{NODES, PARTITION, Step, TOPIC, World};
 use std::collections::BTreeSet;
 
-/// The number of steps in a history. `HOLDFAST_REPAIR_DEPTH` overrides it.
+/// The number of steps in a history. One more takes about ten times as long.
 const DEPTH: usize = 5;
 /// More repairs than any plan needs.
 const REPAIRS_MAX: usize = 4;
@@ -100,12 +100,11 @@ fn check(world: &World) -> Result<bool, String> {
 
 #[test]
 fn every_short_history_is_repaired_or_asks() {
-    let depth = std::env::var("HOLDFAST_REPAIR_DEPTH").map_or(DEPTH, |it| it.parse().unwrap());
     let mut level: Vec<(World, Vec<Step>)> = World::origins().map(|it| (it, Vec::new())).collect();
     let mut seen = BTreeSet::new();
     let mut judged = BTreeSet::new();
     let mut adopted = 0;
-    for _ in 0..depth {
+    for _ in 0..DEPTH {
         for (world, history) in std::mem::take(&mut level) {
             for step in world.steps() {
                 let next = world.after(step);

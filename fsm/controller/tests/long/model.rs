@@ -4,6 +4,7 @@
 
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::rivals::descendant;
+use holdfast_consensus::rng::SplitMix64;
 use holdfast_controller::records::Decision;
 use holdfast_controller::repair::{
     Age, Census, Choices, Holdings, PartitionCopy, Plan, Planner, Source,
@@ -13,7 +14,7 @@ use holdfast_partitions::plane::{CopyHistory, Sighting, Stage};
 use holdfast_partitions::stamp::is_related;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 
 pub(super) const NODES: u64 = 4;
 pub(super) const TOPIC: &str = "orders";
@@ -99,6 +100,23 @@ pub(super) struct World {
     is_simple: bool,
 }
 
+/// A hash that is the same in every run.
+#[derive(Default)]
+struct Fingerprint(u64);
+
+impl Hasher for Fingerprint {
+    fn write(&mut self, bytes: &[u8]) {
+        for chunk in bytes.chunks(size_of::<u64>()) {
+            let word = chunk.iter().fold(0, |word, byte| word << u8::BITS | u64::from(*byte));
+            self.0 = SplitMix64::new(self.0 ^ word).next_u64();
+        }
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 fn owner(n: u64) -> Owner {
     Owner { node: format!("n{n}"), volume: VolumeId(n.into()) }
 }
@@ -134,7 +152,7 @@ impl World {
     }
 
     pub(super) fn fingerprint(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
+        let mut hasher = Fingerprint::default();
         self.hash(&mut hasher);
         hasher.finish()
     }

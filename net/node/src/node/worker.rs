@@ -474,6 +474,8 @@ impl Passes {
             origin
         };
         let (due, unrecorded) = self.record(&rows, at);
+        // A directory gets its history before it exists.
+        let creates = if unrecorded.failed.is_some() { 0 } else { creates };
         let mut result = self.reconciler.provide_from(due, creates, &origin_of)?;
         result.pending += unrecorded.pending;
         result.lost.extend(unrecorded.lost);
@@ -489,32 +491,27 @@ impl Passes {
         Ok(result)
     }
 
-    /// Records the placements, oldest first. Returns the copies that may be provided, and the others.
+    /// Records the placements. Returns the copies that may be provided, and what is known about the others.
     fn record(
         &self,
         rows: &BTreeMap<CopyStamp, Assignment>,
         at: ReadAt,
     ) -> (Vec<Wanted>, Shortfall) {
-        let mut rows = Vec::from_iter(rows);
-        rows.sort_by_key(|(copy, _)| copy.placed.incarnation);
         let mut due = Vec::new();
         let mut rest = Shortfall::default();
         for (copy, row) in rows {
-            // The inventory takes every placement up to the newest that it is given for created.
-            if copy.placed.incarnation > at.applied || rest.failed.is_some() {
+            if copy.placed.incarnation > at.applied {
                 rest.pending += 1;
                 continue;
             }
             let length = (row.stamp == copy.placed).then_some(row.length);
-            match record(self.reconciler.plane(), self.reconciler.host().data_dir(), copy, row, at)
-            {
-                Ok(true) => due.push(Wanted { copy: copy.clone(), length }),
+            let recorded =
+                record(self.reconciler.plane(), self.reconciler.host().data_dir(), copy, row, at);
+            match recorded {
                 Ok(false) => rest.lost.extend(length.map(|_| copy.clone())),
-                Err(error) => {
-                    rest.pending += 1;
-                    rest.failed = Some(error);
-                }
+                _ => due.push(Wanted { copy: copy.clone(), length }),
             }
+            rest.failed = rest.failed.or(recorded.err());
         }
         (due, rest)
     }

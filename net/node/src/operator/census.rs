@@ -134,14 +134,17 @@ pub async fn take(node: &Arc<Node>, partition: Option<&str>) -> Result<Census, E
             Some(peer) => ask(node, peer, path).await,
             None => Err(Silence::Disconnected),
         };
-        (name, report)
+        (id, name, report)
     });
     let mut census = Census::default();
-    for (name, report) in join_all(asked).await {
+    for (id, name, report) in join_all(asked).await {
         match report {
             Ok((owner, holdings)) => drop(census.holdings.insert(owner, holdings)),
             Err(why) => {
                 census.late.extend(matches!(why, Silence::Failed(_)).then(|| name.clone()));
+                let peer = peers.get(&id).filter(|peer| peer.connections > 0);
+                let volume = peer.map(|peer| VolumeId(peer.hello.volume));
+                census.running.extend(volume.map(|volume| Owner { node: name.clone(), volume }));
                 census.silent.insert(name, why.to_string());
             }
         }

@@ -1,7 +1,7 @@
 //! The commands that declare a disk lost. They go through the repair, which is the only gate for giving up records.
 
 use crate::{Context, Service};
-use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::records::{Drain, PartitionGoals};
 use holdfast_controller::repair::{Census, Choices, Plan, Verdict};
 use holdfast_fsm::command::kind;
 use holdfast_fsm::records::Assignment;
@@ -20,10 +20,11 @@ async fn complete_census(
     lost: &str,
 ) -> Result<Census, Error> {
     let mut goals = reading(view, PartitionGoals::read).await??;
-    goals.retain(&view.held()?.membership);
-    let drains = goals.draining;
-    let is_lost =
-        |name: &str| name == lost || drains.get(name).is_some_and(|it| !it.lost_disks.is_empty());
+    let header = view.held()?;
+    goals.retain(&header.membership);
+    let is_declared =
+        |drain: &Drain| !drain.lost_disks.is_empty() && drain.lost_in_epoch == header.state_epoch;
+    let is_lost = |name: &str| name == lost || goals.draining.get(name).is_some_and(is_declared);
     let census = census::take(node, partition).await?;
     match census.silent.iter().find(|(name, _)| !is_lost(name)) {
         Some((name, why)) => Err(Error::unavailable(format!(

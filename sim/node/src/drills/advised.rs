@@ -67,22 +67,36 @@ impl Advised<'_> {
         !machine.is_enabled.get() && self.survivors.contains(&machine.number)
     }
 
+    async fn bring_back(&self, machine: &Machine) {
+        set_aside_on(self.world, machine).await;
+        rejoin(machine);
+        sleep(2 * SECOND).await;
+    }
+
+    /// Keeps the topic that has the name, by archiving the quarantined directories of the other.
+    fn give_up_topic(&self, topic: &str, nodes: &[String]) {
+        for machine in nodes.iter().map(|name| self.machine(name)) {
+            let Some(node) = machine.node() else { continue };
+            let mut directories = node.partition_alarms().quarantined;
+            directories.retain(|name| name.ends_with(&format!("-{topic}")));
+            archive(machine, &directories);
+        }
+    }
+
+    fn start_stopped(&self, names: &[String]) {
+        let stopped = names.iter().map(|name| self.machine(name)).filter(|it| !it.is_enabled.get());
+        stopped.for_each(|machine| start_empty(self.world, machine, self.can_return(machine)));
+    }
+
     async fn take(&self, step: NextStep) {
         let world = self.world;
         let nothing = Choices::default();
         let command = match step {
-            NextStep::StartOrUpgrade { node, .. } => {
-                let machine = self.machine(&node);
-                if self.can_return(machine) {
-                    set_aside_on(world, machine).await;
-                    rejoin(machine);
-                    return sleep(2 * SECOND).await;
-                }
-                if machine.is_enabled.get() {
-                    return;
-                }
-                Command::Cancel(node)
-            }
+            NextStep::StartOrUpgrade { node, .. } => match self.machine(&node) {
+                machine if self.can_return(machine) => return self.bring_back(machine).await,
+                machine if machine.is_enabled.get() => return,
+                _ => Command::Cancel(node),
+            },
             // A node whose status cannot be read still logs its alarms.
             NextStep::Wait(why) if why.ends_with("read its log") => {
                 return relieve_full_disks(world);
@@ -94,12 +108,7 @@ impl Advised<'_> {
             | NextStep::AskMember
             | NextStep::RecoverGroup(_) => return,
             NextStep::Start(names) | NextStep::StartForQuorum(names) => {
-                let stopped = names
-                    .iter()
-                    .map(|name| self.machine(name))
-                    .filter(|machine| !machine.is_enabled.get());
-                return stopped
-                    .for_each(|machine| start_empty(world, machine, self.can_return(machine)));
+                return self.start_stopped(&names);
             }
             NextStep::StartNewcomer(goal) if self.machine(&goal.name).is_enabled.get() => return,
             NextStep::StartNewcomer(goal) => Command::Cancel(goal.name),
@@ -126,16 +135,10 @@ impl Advised<'_> {
             NextStep::Choose { partition, node } => {
                 Command::Repair(Choices { nodes: [(partition, node)].into(), ..nothing })
             }
-            NextStep::ChooseTopic { topic, nodes } => {
-                return nodes.iter().for_each(|node| give_up_topic(self.machine(node), &topic));
-            }
+            NextStep::ChooseTopic { topic, nodes } => return self.give_up_topic(&topic, &nodes),
             NextStep::FindDisks(owners) => {
-                if let Some(machine) =
-                    world.machines.iter().find(|machine| self.can_return(machine))
-                {
-                    set_aside_on(world, machine).await;
-                    rejoin(machine);
-                    return sleep(2 * SECOND).await;
+                if let Some(machine) = world.machines.iter().find(|it| self.can_return(it)) {
+                    return self.bring_back(machine).await;
                 }
                 world.intents.borrow_mut().lost.extend(owners);
                 Command::Repair(Choices { accepts_loss: true, ..nothing })
@@ -164,14 +167,6 @@ impl Advised<'_> {
             _ => {}
         }
     }
-}
-
-/// Keeps the topic that has the name, by archiving the quarantined directories of the other.
-fn give_up_topic(machine: &Machine, topic: &str) {
-    let Some(node) = machine.node() else { return };
-    let mut directories = node.partition_alarms().quarantined;
-    directories.retain(|name| name.ends_with(&format!("-{topic}")));
-    archive(machine, &directories);
 }
 
 fn archive(machine: &Machine, directories: &[String]) {
