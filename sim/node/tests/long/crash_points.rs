@@ -66,6 +66,7 @@ struct Fixture<A> {
 }
 
 impl<A: Sum> Fixture<A> {
+    #[expect(clippy::disallowed_methods, reason = "the test provides the operator's files")]
     fn new() -> (Self, Vec<Host<A>>) {
         let root = tempfile::tempdir().expect("a directory");
         let dir = root.path().join("n1");
