@@ -78,6 +78,19 @@ pub fn awaited_member(hello: &Hello) -> Option<&str> {
     hello.forming.as_ref()?.first()?.strip_prefix(RESTORE)
 }
 
+/// True if the sender of this hello waits for a cluster from another image than the receiver's.
+#[doc(hidden)]
+#[must_use]
+pub fn awaits_another_image(hello: &Hello, receiver: &Hello) -> bool {
+    let label = hello.forming.iter().flatten().find_map(|it| it.strip_prefix(IMAGE));
+    let image = label.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    image.is_some_and(|image| !is_restored_from(receiver, image))
+}
+
+fn is_restored_from(member: &Hello, image: u64) -> bool {
+    member.epoch == restored_epoch(member.cluster, image)
+}
+
 /// What to do after a hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -149,6 +162,8 @@ const REPORTS_MAX: usize = 2;
 const BACKUP: &str = "backup ";
 /// Precedes the member that a restored node waits for. Earlier releases see differing initial members.
 const RESTORE: &str = "restore by ";
+/// Precedes the fingerprint of that node's image.
+const IMAGE: &str = "image ";
 
 impl Bootstrap {
     /// Creates a waiting member. `initial` is `initial_members` in the configured order if the
@@ -203,7 +218,8 @@ impl Bootstrap {
     #[must_use]
     pub fn advertised(&self) -> Option<Vec<String>> {
         if let Some(restore) = &self.restore {
-            return Some(vec![format!("{RESTORE}{}", restore.first)]);
+            let AwaitedRestore { first, image, .. } = restore;
+            return Some(vec![format!("{RESTORE}{first}"), format!("{IMAGE}{image:x}")]);
         }
         let backup = self.backup.iter().map(|label| format!("{BACKUP}{label}"));
         (!self.initial.is_empty()).then(|| self.initial.iter().cloned().chain(backup).collect())
@@ -296,8 +312,8 @@ impl Bootstrap {
     fn restore_mismatch(&self, peer: &Hello) -> Option<String> {
         let name = &peer.name;
         if let Some(restore) = &self.restore {
-            let is_foreign = peer.cluster != ClusterId::default()
-                && peer.epoch != restored_epoch(peer.cluster, restore.image);
+            let is_foreign =
+                peer.cluster != ClusterId::default() && !is_restored_from(peer, restore.image);
             return is_foreign.then(|| {
                 format!(
                     "{name} belongs to cluster {}, which was not restored from the same image: {}",
@@ -560,8 +576,12 @@ mod tests {
         let cluster = ClusterId(77);
         let epoch = restored_epoch(cluster, 9);
         let mut b = restored("b", 2);
+        let waiting = Hello { forming: b.advertised(), ..empty("b", 2) };
+        assert!(!awaits_another_image(&waiting, &Hello { epoch, ..member_of("a", 1, [1, 2, 3]) }));
         for epoch in [5, restored_epoch(cluster, 8), restored_epoch(ClusterId(78), 9)] {
-            let step = b.hello(&Hello { epoch, ..member_of("a", 1, [1, 2, 3]) });
+            let member = Hello { epoch, ..member_of("a", 1, [1, 2, 3]) };
+            assert!(awaits_another_image(&waiting, &member));
+            let step = b.hello(&member);
             assert!(matches!(step, Step::Refuse(text) if text.contains("the same image")));
         }
         let step = b.hello(&Hello { epoch, ..member_of("a", 1, [1, 2, 3]) });

@@ -476,6 +476,7 @@ fn a_restored_node_joins_no_cluster_from_another_image() {
         waits_with(&trio, 1, &["not restored from the same image"]);
         let health = run(&trio, "health");
         assert!(!health.status.success() && stdout(&health).contains("the same image"));
+        assert!(next_step(&trio, "restore_again").contains("n2"));
         trio.stop(wrong);
         done(&restore(&trio, wrong, &[text(&tuesday)]));
         trio.start(wrong, binary(), &[]);

@@ -4,6 +4,7 @@ use super::health::voters::{RAFT_ROLES, Voter, VoterState};
 use super::health::{GroupHealth, Health, ReplicaHealth};
 use super::status::{self, ClusterReport};
 use super::{Context, Need, Service, health};
+use holdfast_consensus::bootstrap::awaits_another_image;
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_controller::alarms::Alarm;
 pub use holdfast_controller::alarms::AlarmKind;
@@ -95,7 +96,10 @@ fn facts_of(node: &Node, report: &ClusterReport) -> Facts {
     let waiting = peers.iter().filter(|(id, peer)| {
         peer.hello.cluster == ClusterId::default() && !membership.names.contains_key(id)
     });
+    let me = node.peers().me();
+    let strangers = peers.values().filter(|peer| awaits_another_image(&peer.hello, &me));
     Facts {
+        with_another_image: strangers.map(|peer| peer.hello.name.clone()).collect(),
         conditions: conditions.collect(),
         has_leader: report.leader.is_some(),
         groups_without_quorum: report

@@ -56,6 +56,8 @@ pub struct Facts {
     pub groups_without_quorum: Vec<GroupWithoutQuorum>,
     /// The connected nodes that have no state and are not members.
     pub waiting: BTreeMap<MemberId, String>,
+    /// The connected nodes that were restored from another image than this cluster.
+    pub with_another_image: BTreeSet<String>,
     /// The membership changes that the leader is finishing.
     pub goals: Vec<MemberGoal>,
     /// The alarms of all nodes.
@@ -81,6 +83,8 @@ pub enum NextStep {
     StartForQuorum(Vec<String>),
     /// Start the node that this goal adds.
     StartNewcomer(MemberGoal),
+    /// Restore either these nodes or the members again, because their images differ.
+    RestoreAgain(Vec<String>),
     /// Continue with one member, because these have lost their state.
     Recover(Vec<String>),
     /// Bring back the state of a group's voters, or else continue without it.
@@ -163,8 +167,12 @@ pub fn next_steps(facts: &Facts) -> Vec<NextStep> {
     let mut steps = facts.for_alarms(Rival..=Rival);
     steps.extend(facts.for_quorum());
     steps.extend(facts.for_alarms(DiskFull..=DiskFull));
-    let is_led = facts.has_leader && facts.has_quorum();
-    if is_led {
+    // If this cluster has the wrong image, it must not be grown or repaired.
+    let strangers = Vec::from_iter(facts.with_another_image.iter().cloned());
+    let is_led = facts.has_leader && facts.has_quorum() && strangers.is_empty();
+    if !strangers.is_empty() {
+        steps.push(NextStep::RestoreAgain(strangers));
+    } else if is_led {
         steps.extend(facts.for_lost_members());
         steps.extend(facts.for_newcomers());
         steps.extend(facts.for_renamed_replacements());

@@ -20,6 +20,7 @@ impl NextStep {
             Self::AskMember => "ask_member",
             Self::Wait(_) => "wait",
             Self::Start(_) | Self::StartForQuorum(_) | Self::StartNewcomer(_) => "start",
+            Self::RestoreAgain(_) => "restore_again",
             Self::Recover(_) => "recover",
             Self::RecoverGroup(_) => "recover_group",
             Self::Inspect { .. } => "inspect",
@@ -80,6 +81,7 @@ impl fmt::Display for NextStep {
                 goal.request().newcomer().unwrap_or(&goal.name),
                 cluster("cancel", &goal.name)
             ),
+            Self::RestoreAgain(names) => restore_again(names),
             Self::Recover(names) => recover(names),
             Self::RecoverGroup(group) => recover_group(group),
             Self::Inspect { node, why } => format!(
@@ -120,6 +122,15 @@ impl fmt::Display for NextStep {
 
 fn cluster(verb: &str, name: &str) -> String {
     format!("`holdfast cluster {verb} {}`", arguments(name, ""))
+}
+
+fn restore_again(names: &[String]) -> String {
+    format!(
+        "This cluster was not restored from the same image as {0}, so they cannot join each other. `holdfast health` on \
+         {0} names that image. If this cluster has the right state, stop {0}, run `holdfast recover DIR --set-aside` \
+         there, and start again. Otherwise stop this cluster's members, restore them from that image, and start them.",
+        names.join(", ")
+    )
 }
 
 fn recover(names: &[String]) -> String {
@@ -177,7 +188,7 @@ fn find_disks(owners: &[String]) -> String {
     format!(
         "The newest records of some partitions of {} may be on no member. If their disk has survived, {RETURN_DISK}. \
          Only if that disk is permanently lost, run `holdfast partition repair --accept-loss`, which uses the best \
-         remaining copies.",
+         remaining copies. A partition without any copy starts empty.",
         owners.join(", ")
     )
 }

@@ -61,7 +61,8 @@ impl Node {
         let present =
             Vec::from_iter(connected.map(|peer| &peer.hello.name).chain(members.values()));
         let describe = |(node, count): (String, u64)| {
-            let mut text = format!("partitions stranded on an unreachable disk: {count}");
+            let mut text =
+                format!("partitions stranded on a disk that no running member has: {count}");
             if !present.contains(&&node) {
                 text += &format!(
                     ". {SEE_REPAIR}. Only if the disk is permanently lost, `holdfast node drain {}` continues \

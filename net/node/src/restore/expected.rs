@@ -77,8 +77,8 @@ impl Expected {
              `holdfast restore --undo`"
         );
         let mismatch = format!(
-            "{status}. Stop the nodes that were not restored from the right image, run `holdfast restore` on them, \
-             and start them again"
+            "this node was restored from {description}. Compare that with what `holdfast restore` printed on \
+             {first}. Stop the nodes that have the wrong image, restore them from the right one, and start them again"
         );
         Ok(Some(AwaitedRestore { image, first, waiting, mismatch }))
     }
