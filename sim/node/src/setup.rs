@@ -51,6 +51,8 @@ pub(crate) struct Setup {
     pub(crate) prepared_by: Micros,
     /// The preparation gives the brokers a topic, and moves partitions of it to other nodes.
     pub(crate) has_moves: bool,
+    /// After the backup, the operator declares the owner of a topic lost, although its disk survives.
+    pub(crate) loses_an_owner: bool,
     pub(crate) network_latency: Micros,
     pub(crate) disk_latency: Micros,
     pub(crate) snapshot_entries: u64,
@@ -106,7 +108,8 @@ impl Setup {
         let plan = Plan::draw(choices, turn);
         let nodes = nodes(choices, plan);
         let disks = Disks::draw(choices, plan, nodes);
-        let (stretch, duration) = length(choices, plan, disks);
+        let loses_an_owner = plan.is("import") && choices.chance("lost-owner", 100);
+        let (stretch, duration) = length(choices, plan, disks, loses_an_owner);
         let filling = FILLING * disks.percent / 100;
         let is_large = has_large_requests(choices, plan, disks);
         let used = used(choices, plan, disks, &focus);
@@ -128,6 +131,7 @@ impl Setup {
             ),
             prepared_by: (duration / 3).max(PREPARATION) + filling,
             has_moves: choices.chance("moves", 500),
+            loses_an_owner,
             network_latency: choices.choose(
                 "network-micros",
                 (2, 50_000),
@@ -276,9 +280,11 @@ fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
 }
 
 /// Returns the stretch and the duration.
-fn length(choices: &mut Choices, plan: Plan, disks: Disks) -> (u64, Micros) {
+fn length(choices: &mut Choices, plan: Plan, disks: Disks, loses_an_owner: bool) -> (u64, Micros) {
     let (stretches, seconds): (&[_], &[_]) = match plan.stage {
         _ if plan.is("embedded") => (&[1], &[5]),
+        // An owner must be silent for seconds before it may be declared lost.
+        _ if loses_an_owner => (&[1], &[14]),
         // The workload must outlast a replacement, or a backup and the moves after it.
         _ if plan.is("wiped-founder") || plan.is("import") => (&[1], &[7, 5]),
         // The bulk client keeps its pace, so more time would be more work.

@@ -1,6 +1,6 @@
 //! An operator who does only what the cluster names as the next step. It interrupts every command at once.
 
-use super::disaster::{move_old_states_away, rejoin, relieve_full_disks, set_aside_on};
+use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_disks, set_aside_on};
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
 use crate::clients::bulk;
@@ -14,6 +14,8 @@ use holdfast_log::Disk;
 use holdfast_service::next_step::{AlarmKind, NextStep};
 use holdfast_service::repair::Choices;
 use holdfast_service::{Context, Need, Service};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The time for a whole procedure.
@@ -21,12 +23,18 @@ const WITHIN: Micros = 90 * SECOND;
 const PAUSE: Micros = 400 * MILLISECOND;
 
 pub(super) struct Advised<'a> {
-    pub(super) world: &'a Rc<World>,
+    world: &'a Rc<World>,
     /// The stopped machines that still have their partitions. Only the operator knows that.
-    pub(super) survivors: Vec<usize>,
+    survivors: Vec<usize>,
+    /// The partitions of which a step has said that records may be lost.
+    pub(super) announced: RefCell<BTreeSet<String>>,
 }
 
-impl Advised<'_> {
+impl<'a> Advised<'a> {
+    pub(super) fn new(world: &'a Rc<World>, survivors: Vec<usize>) -> Self {
+        Self { world, survivors, announced: RefCell::default() }
+    }
+
     /// Takes steps until none is left.
     pub(super) async fn follow(&self) {
         self.follow_until(|step| *step == NextStep::Nothing).await;
@@ -49,10 +57,28 @@ impl Advised<'_> {
                 return Ok(());
             }
             tracing::info!("OPERATOR {step}");
+            self.note_losses(asked, &step)?;
             self.take(step.clone()).await;
             Err(format!("the next step is still: {step}"))
         };
         eventually(world, ("placement", WITHIN), take_step).await;
+    }
+
+    fn note_losses(&self, asked: &Machine, step: &NextStep) -> Result<(), String> {
+        let mut announced = self.announced.borrow_mut();
+        match step {
+            NextStep::Choose { partition, .. } => {
+                self.world.mark("copy-chosen");
+                announced.insert(partition.clone());
+            }
+            NextStep::FindDisks(owners) => {
+                let rows = placements(asked)?.into_iter();
+                let owned = rows.filter(|row| owners.contains(&row.owner.node));
+                announced.extend(owned.map(|row| row.stamp.name));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     fn machine(&self, name: &str) -> &Machine {
@@ -113,6 +139,7 @@ impl Advised<'_> {
             NextStep::StartNewcomer(goal) if self.machine(&goal.name).is_enabled.get() => return,
             NextStep::StartNewcomer(goal) => Command::Cancel(goal.name),
             NextStep::Recover(_)
+            | NextStep::RestoreAgain(_)
             | NextStep::SetAside(_)
             | NextStep::ReplaceWith { .. }
             | NextStep::Forget(_) => {

@@ -2,7 +2,7 @@
 
 use super::advised::Advised;
 use super::survivor::{Survivor, replay};
-use super::{Drill, records};
+use super::{Drill, mistakes, records};
 use crate::check::ensure;
 use crate::check::finish::{self, WITHIN, eventually, is_ready, members};
 use crate::check::ledger::Log;
@@ -30,6 +30,7 @@ use holdfast_node::restore::{History, offline, restore, restore_member, set_asid
 use holdfast_service::keys::ListKeys;
 use holdfast_service::next_step::AlarmKind;
 use holdfast_service::{Consistency, Context, Need, Service};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -44,6 +45,8 @@ pub(super) struct Lost {
     applied: Option<u64>,
     /// The copies with records on each machine.
     copies: Vec<Vec<(String, u64)>>,
+    /// The acknowledged records of each partition.
+    acknowledged: BTreeMap<(u64, u32), u64>,
 }
 
 fn applied(machine: &Machine) -> Option<u64> {
@@ -76,7 +79,8 @@ pub(super) async fn lose_cluster(world: &World) -> Lost {
         world.network.borrow_mut().set_extra_latency(machine.number, 0);
     }
     let copies = world.machines.iter().map(records::copies).collect();
-    Lost { position: Position { index: 1, history }, state_epoch, applied, copies }
+    let acknowledged = world.records.borrow().clone();
+    Lost { position: Position { index: 1, history }, state_epoch, applied, copies, acknowledged }
 }
 
 /// Runs an offline command until it completes. The power may fail during the first attempts.
@@ -116,7 +120,7 @@ pub(super) fn rejoin(machine: &Machine) {
 }
 
 /// Runs the command that is the same on every node. The list of members may name a machine that is lost.
-async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
+pub(super) async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
     let world = drill.world;
     machine.is_enabled.set(false);
     world.kill(machine);
@@ -165,36 +169,6 @@ async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
     }
     world.check("backup", result.map(drop).map_err(|why| format!("a restore fails: {why}")));
     world.cut_power(machine);
-}
-
-/// The operator is late, repeats the command, or first gives the node another image.
-async fn make_mistakes(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
-    let world = drill.world;
-    match drill.slot.pick("mistake", &["none", "late", "repeated", "wrong image"]) {
-        "late" => {
-            machine.is_enabled.set(false);
-            world.kill(machine);
-            sleep(20 * SECOND).await;
-        }
-        "repeated" => restore_on(drill, machine, image).await,
-        "wrong image" => {
-            let export = || export_folder(Path::new(DATA_DIR));
-            machine.is_enabled.set(false);
-            world.kill(machine);
-            let Some(Ok((_, other))) = world.run_command(machine, export).await else { return };
-            if other == image {
-                return;
-            }
-            restore_on(drill, machine, &other).await;
-            rejoin(machine);
-            sleep(5 * SECOND).await;
-            if machine.applied() > 0 {
-                world
-                    .fail("backup", format!("{} joins a cluster from another image", machine.name));
-            }
-        }
-        _ => {}
-    }
 }
 
 /// Imports a corrupt copy of the image, which must be rejected, and then the image.
@@ -345,7 +319,7 @@ pub(super) async fn recover_from(drill: Drill<'_>, old: Lost) -> Result<(), Stri
 }
 
 /// Returns the last entry and the metadata image of the state that was set aside in this folder.
-fn export_folder(folder: &Path) -> Result<((u64, u64), Vec<u8>), String> {
+pub(super) fn export_folder(folder: &Path) -> Result<((u64, u64), Vec<u8>), String> {
     let mut state = offline::state(folder, 0, true, false).map_err(|why| why.to_string())?;
     let mut image = Vec::new();
     while let Some(chunk) = state.image.next_chunk().map_err(|why| why.to_string())? {
@@ -423,7 +397,7 @@ async fn add_survivors(
     let mut survivors = [old.copies[first.number].clone(), records::copies(second)].concat();
     match image.filter(|_| !is_renamed) {
         Some(image) => {
-            make_mistakes(drill, second, image).await;
+            mistakes::make(drill, second, image).await;
             restore_on(drill, second, image).await;
         }
         None => {
@@ -434,7 +408,7 @@ async fn add_survivors(
     rejoin(second);
     sleep(SECOND).await;
     let may_return = !is_renamed && drill.slot.one_in("a third survives", 2);
-    let operator = Advised { world, survivors: Vec::from_iter(may_return.then_some(third.number)) };
+    let operator = Advised::new(world, Vec::from_iter(may_return.then_some(third.number)));
     operator.follow_until(|_| is_ready(second).is_ok()).await;
     await_state(world, second, expected).await;
     if world.setup.disks.percent > 0 {
@@ -473,9 +447,15 @@ async fn add_survivors(
     let are_repaired =
         async || records::are_repaired(world, &survivors, &expected[0], &placements(first)?);
     eventually(world, ("no-data-loss", WITHIN), are_repaired).await;
+    let announced = operator.announced.take();
+    let no_loss_is_silent = async || {
+        let rows = placements(first)?;
+        records::no_loss_is_silent(world, &old.acknowledged, &announced, &expected[0], &rows)
+    };
+    eventually(world, ("no-data-loss", WITHIN), no_loss_is_silent).await;
 }
 
-fn placements(machine: &Machine) -> Result<Vec<Assignment>, String> {
+pub(super) fn placements(machine: &Machine) -> Result<Vec<Assignment>, String> {
     let rows = machine.node().and_then(|node| node.view()?.placements(None, 1000).ok());
     Ok(rows.ok_or("the placements cannot be read")?.value)
 }

@@ -176,7 +176,7 @@ impl Drill<'_> {
         world.cut_power(machine);
         let survivors =
             Vec::from_iter(slot.one_in("keeps its partitions", 2).then_some(machine.number));
-        Advised { world, survivors }.follow().await;
+        Advised::new(world, survivors).follow().await;
     }
 
     /// While all voters drain, partitions get no owners. Generated calls can then afford as many as the limit allows.

@@ -4,6 +4,7 @@ mod abandon;
 mod advised;
 mod disaster;
 mod incidents;
+mod mistakes;
 mod records;
 mod rivals;
 mod rollback;

@@ -9,6 +9,7 @@ use crate::world::machine::{DATA_DIR, Machine};
 use holdfast_fsm::records::Assignment;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The copies with records outside the trash, by the names of their directories.
 pub(super) fn copies(machine: &Machine) -> Vec<(String, u64)> {
@@ -133,6 +134,35 @@ pub(super) fn are_repaired(
         if row.is_some_and(|row| row.stamp.epoch != 0) {
             world.mark("records-repaired");
         }
+    }
+    Ok(())
+}
+
+/// Each partition of the restored state has its acknowledged records, or a step has `announced` their loss.
+pub(super) fn no_loss_is_silent(
+    world: &World,
+    acknowledged: &BTreeMap<(u64, u32), u64>,
+    announced: &BTreeSet<String>,
+    restored: &Log,
+    rows: &[Assignment],
+) -> Result<(), String> {
+    let partition = |row: &Assignment| (row.topic.incarnation, row.partition);
+    let lost = world.ledger.borrow().metadata.latest().assignments();
+    for old in restored.latest().assignments() {
+        // A forced move leaves no trace on its source, so only the disk of its target can reveal it.
+        let is_traceable =
+            lost.iter().any(|it| partition(it) == partition(&old) && it.forced_at == old.forced_at);
+        if !is_traceable || announced.contains(&old.stamp.name) {
+            continue;
+        }
+        let row = rows.iter().find(|row| partition(row) == partition(&old));
+        let found = row.and_then(|row| number(&directory(world, row, &row.owner)?, RECORDS));
+        let count = acknowledged.get(&partition(&old)).copied();
+        ensure!(
+            found >= count,
+            "{} has {found:?} of {count:?} records, and no step has announced that",
+            old.stamp.name
+        );
     }
     Ok(())
 }

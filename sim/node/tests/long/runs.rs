@@ -75,6 +75,13 @@ fn a_lost_cluster_continues_from_an_export_or_a_disk() {
     }
 }
 
+#[test]
+fn a_restore_offers_the_copies_that_have_outlived_their_owner() {
+    let tape = include_str!("../tapes/restore-rebalances-before-the-repair.tape");
+    let (_, decisions) = tape.split_once('\n').expect("a tape has a header");
+    reaches(decisions, &["owner-outlived", "copy-chosen", "records-repaired"]);
+}
+
 fn reaches(text: &str, marks: &[&str]) {
     let run =
         run(&Source::Tape(Tape::parse(&format!("holdfast-tape 1\n{text}\n")).expect("a tape")));

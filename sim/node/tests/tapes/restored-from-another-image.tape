@@ -3,4 +3,4 @@ holdfast-tape 1
 setup: plan=import history seconds=3
 op c31 40: kind=enable_history
 op c41 6: kind=export
-act 0: variant=14
+act 0: variant=7

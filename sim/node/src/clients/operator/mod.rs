@@ -1,5 +1,6 @@
 //! The operator. It repeats each command until the cluster reports that it is done, and then relies on that.
 
+mod backup;
 mod call;
 mod command;
 mod membership;
@@ -10,14 +11,10 @@ pub(crate) use command::Command;
 pub(crate) use membership::{change, join, leave, lose, replace, start_empty};
 pub(crate) use partitions::{create_topic, drain, move_one, resume};
 
-use super::calls::execute;
-use super::export::Export;
-use super::request::Request;
 use crate::focus::Feature;
 use crate::slots::{Slot, Slots, pick};
-use crate::world::{MILLISECOND, World, sleep};
+use crate::world::{MILLISECOND, World};
 use holdfast_host::MembershipRequest;
-use holdfast_service::Need;
 use holdfast_sim::choices::{Actor, Stream};
 use serde_json::json;
 use std::rc::Rc;
@@ -101,35 +98,18 @@ async fn begin(world: &Rc<World>) {
     let _operator = world.operator.lock().await;
     let slot = Slot { is_plain: false, ..Slot::plain(world, Method::Move.name()) };
     let voters = voters(world);
-    let back_up = async {
-        while world.setup.plan.is("import")
-            && world.backup.borrow().is_none()
-            && world.is_turbulent()
-        {
-            // The backup may be older or newer than a move.
-            sleep(slot.duration("backup", (50, 800))).await;
-            let request = Request::draw(world, &Slot::plain(world, "export"), Need::Read);
-            drop(execute(request, Export::with_pause(world, 0)).await);
-        }
-    };
+    if world.setup.loses_an_owner && voters.len() > 2 {
+        let machines = [1, 0].map(|at| &world.machines[voters[at]]);
+        return backup::outlive_owner(world, &slot, machines).await;
+    }
     let moves = async {
         if world.setup.has_moves && world.setup.distance == 0 && voters.len() > 1 {
             partitions::move_one(world, pick(&voters, slot.target), &slot).await;
         }
     };
-    tokio::join!(back_up, moves);
+    tokio::join!(backup::take(world, &slot), moves);
     if world.setup.plan.is("import") && !voters.is_empty() {
-        outdate_backup(world, pick(&voters, slot.machine)).await;
-    }
-}
-
-/// Creates a topic and drains a node, so that the records are no longer where the backup has them.
-async fn outdate_backup(world: &Rc<World>, voter: usize) {
-    let request = Request::by_owner(world, voter, Need::Recent);
-    create_topic(request, json!({ "name": "data-later", "partitions": 2 })).await.ok();
-    if voters(world).len() > 1 {
-        drain(world, voter, false).await;
-        resume(world, voter).await;
+        backup::outdate(world, pick(&voters, slot.machine)).await;
     }
 }
 
