@@ -42,6 +42,19 @@ fn the_disk_of_an_unrelated_cluster_has_no_copies() {
 }
 
 #[test]
+fn a_topic_with_the_longest_name_can_be_repaired() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 2, &"x".repeat(249));
+    trio.wipe(2);
+    replace_n3(&mut trio);
+    next_step(&trio, "find_disks");
+    done(&run(&trio, "partition repair --accept-loss --yes"));
+    next_step(&trio, "none");
+}
+
+#[test]
 fn the_target_of_an_unfinished_move_is_not_adopted() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

@@ -15,13 +15,13 @@ use holdfast_consensus::LogId;
 use holdfast_controller::Proposal;
 use holdfast_controller::moves::partition_ref;
 use holdfast_controller::ownership::Ownership;
-use holdfast_controller::records::{Codec, Decision};
+use holdfast_controller::records::Decision;
 use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source, age};
 use holdfast_env as env;
+use holdfast_fsm::Answer;
 use holdfast_fsm::assign::Reassign;
 use holdfast_fsm::command::{SetTarget, kind};
 use holdfast_fsm::records::{Assignment, Owner};
-use holdfast_fsm::{Answer, Command};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
@@ -200,8 +200,7 @@ async fn decide(
     let name = partition.to_owned();
     let earlier = reading(view, move |view| Decision::read(view, &name)).await??;
     let listed = seen.copies.iter().map(PartitionCopy::number);
-    let value = earlier.choosing(from.map(PartitionCopy::number), listed).encode();
-    let command = Command::KvPut { key: Decision::key(partition).into(), value };
+    let command = earlier.choosing(from.map(PartitionCopy::number), listed).store(partition);
     match store::propose(node, &command, None).await? {
         stored @ (_, Answer::KvStored) => Ok(stored),
         (_, other) => Err(Error::unexpected(&other)),

@@ -1,8 +1,9 @@
 //! What the repairs of a partition have decided.
 
 use super::{Codec, stored};
+use holdfast_fsm::digest::record_hash;
 use holdfast_fsm::view::LIST_MAX;
-use holdfast_fsm::{ReadError, View};
+use holdfast_fsm::{Command, ReadError, View};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +20,26 @@ pub struct Decision {
     pub settled: BTreeSet<u64>,
 }
 
-impl Codec for Decision {}
+/// The stored form. A key is too short for every name of a partition, so the value has it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    partition: String,
+    #[serde(flatten)]
+    decision: Decision,
+}
+
+impl Codec for Stored {}
+
+fn key(partition: &str) -> String {
+    format!("{PREFIX}{:032x}", record_hash(0, partition.as_bytes(), &[]))
+}
 
 impl Decision {
-    /// The key of the record of a partition, such as `orders/0`.
+    /// The command that stores this record for a partition, such as `orders/0`.
     #[must_use]
-    pub fn key(partition: &str) -> String {
-        format!("{PREFIX}{partition}")
+    pub fn store(self, partition: &str) -> Command {
+        let value = Stored { partition: partition.to_owned(), decision: self }.encode();
+        Command::KvPut { key: key(partition).into(), value }
     }
 
     /// Reads the record of a partition.
@@ -33,8 +47,8 @@ impl Decision {
     /// # Errors
     /// If the store cannot be read.
     pub fn read(view: &View, partition: &str) -> Result<Self, ReadError> {
-        let bytes = stored(view, &Self::key(partition))?;
-        Ok(bytes.and_then(|bytes| Self::decode(&bytes).ok()).unwrap_or_default())
+        let found = stored(view, &key(partition))?.and_then(|bytes| Stored::decode(&bytes).ok());
+        Ok(found.filter(|it| it.partition == partition).unwrap_or_default().decision)
     }
 
     /// Reads all records, by the names of their partitions.
@@ -46,10 +60,9 @@ impl Decision {
         let mut rows = view.kv_scan(PREFIX.as_bytes(), None, LIST_MAX)?.value;
         while let Some((last, _)) = rows.last() {
             let next = view.kv_scan(PREFIX.as_bytes(), Some(last), LIST_MAX)?.value;
-            for (key, row) in std::mem::replace(&mut rows, next) {
-                let partition = String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned();
-                all.insert(partition, Self::decode(&row.value).unwrap_or_default());
-            }
+            let page = std::mem::replace(&mut rows, next);
+            let valid = page.iter().filter_map(|(_, row)| Stored::decode(&row.value).ok());
+            all.extend(valid.map(|it| (it.partition, it.decision)));
         }
         Ok(all)
     }
