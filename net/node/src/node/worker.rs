@@ -448,6 +448,10 @@ impl Passes {
         // Sweep even if creation failed, because removing copies may free the space that it needs.
         self.sweep()?;
         self.report.in_trash = self.reconciler.look_through_trash(clock::now(), TRASH_DELAY)?;
+        // A missing copy may just have come back from the trash. A repair would otherwise force it to move.
+        if !self.report.lost.is_empty() {
+            self.provide(0)?;
+        }
         if let Some(error) = failed {
             return Err(error.into());
         }
