@@ -177,7 +177,7 @@ fn choose_topic(topic: &str, nodes: &[String]) -> String {
         "Another topic was named {topic} after the backup, and its records are quarantined on {}. Only one of the two can \
          have the name. To serve the other, first copy any records of the present {topic} that you need, because they are \
          then deleted. Run `holdfast topic delete {}`, and then `holdfast partition repair {}`. To keep the present one \
-         instead, give up those quarantined directories by moving them out of the data directory.",
+         instead, give up the directories of the other by moving them out of data/topics and data/trash.",
         nodes.join(", "),
         arguments(topic, ""),
         option("--topic", topic)

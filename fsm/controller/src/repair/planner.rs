@@ -139,6 +139,8 @@ impl<'a> Planner<'a> {
             let nodes = BTreeSet::from_iter(nodes.map(|copy| copy.node.clone()));
             match topic_of(&name)? {
                 _ if newcomers.is_empty() => {}
+                // The metadata knows that history: this topic was deleted before the present one was created.
+                Some(current) if current.epoch == origin.epoch && origin < current => {}
                 Some(current) if current != origin => {
                     self.plan.namesakes.entry(name).or_default().extend(nodes);
                 }
