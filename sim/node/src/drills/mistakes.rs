@@ -2,6 +2,7 @@
 
 use super::Drill;
 use super::disaster::{export_folder, rejoin, restore_on};
+use super::survivor::Survivor;
 use crate::check::ensure;
 use crate::clients::operator::Command;
 use crate::clients::request::Request;
@@ -17,7 +18,12 @@ const MISTAKES: [&str; 5] = ["none", "late", "skipped", "repeated", "wrong image
 /// The operator is late, starts the node on its old state, repeats the command, or first gives the node another image.
 pub(super) async fn make(drill: &Drill<'_>, machine: &Machine, image: &[u8]) {
     let world = drill.world;
-    let mistake = drill.slot.pick("mistake", &MISTAKES);
+    let was_member = Survivor::read(machine, 0).is_ok_and(|it| it.last.index.0 > 0);
+    let mistake = match drill.slot.pick("mistake", &MISTAKES) {
+        // A node without an old state would simply join.
+        "skipped" if !was_member => "late",
+        mistake => mistake,
+    };
     tracing::info!("OPERATOR makes a mistake on {}: {mistake}", machine.name);
     match mistake {
         "late" | "skipped" => {
