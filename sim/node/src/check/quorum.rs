@@ -169,6 +169,11 @@ impl Truth {
         (path.heard_at + silence).min(path.refused_since.unwrap_or(at)) + self.slack < at
     }
 
+    /// Makes the next question sample again, even within the same microsecond.
+    pub(crate) fn invalidate(&mut self, now: Micros) {
+        self.sampled_at = self.sampled_at.min(now.saturating_sub(1));
+    }
+
     /// Brings everything up to date.
     pub(super) fn sample(&mut self, world: &World) {
         let (now, ledger) = (world.now(), world.ledger.borrow());

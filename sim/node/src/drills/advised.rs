@@ -1,6 +1,7 @@
 //! An operator who does only what the cluster names as the next step. It interrupts every command at once.
 
 use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_disks, set_aside_on};
+use crate::check::copies::names;
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
 use crate::clients::bulk;
@@ -99,13 +100,18 @@ impl<'a> Advised<'a> {
         sleep(2 * SECOND).await;
     }
 
-    /// Keeps the topic that has the name, by archiving the quarantined directories of the other.
+    /// Keeps the topic that has the name, by archiving the directories of the others.
     fn give_up_topic(&self, topic: &str, nodes: &[String]) {
+        let is_of_topic = |name: &String| name.ends_with(&format!("-{topic}"));
         for machine in nodes.iter().map(|name| self.machine(name)) {
             let Some(node) = machine.node() else { continue };
-            let mut directories = node.partition_alarms().quarantined;
-            directories.retain(|name| name.ends_with(&format!("-{topic}")));
-            archive(machine, &directories);
+            let quarantined = node.partition_alarms().quarantined;
+            for (area, mut directories) in
+                [("topics", quarantined), ("trash", names(machine, "trash"))]
+            {
+                directories.retain(is_of_topic);
+                archive(machine, area, &directories);
+            }
         }
     }
 
@@ -171,7 +177,7 @@ impl<'a> Advised<'a> {
                 Command::Repair(Choices { accepts_loss: true, ..nothing })
             }
             NextStep::Archive { node, directories } => {
-                return archive(self.machine(&node), &directories);
+                return archive(self.machine(&node), "topics", &directories);
             }
         };
         command.intend(world);
@@ -196,11 +202,11 @@ impl<'a> Advised<'a> {
     }
 }
 
-fn archive(machine: &Machine, directories: &[String]) {
+fn archive(machine: &Machine, area: &str, directories: &[String]) {
     let disk = machine.disk();
     for name in directories {
         let moved =
-            disk.rename(&format!("{DATA_DIR}/data/topics/{name}"), &format!("archived-{name}"));
+            disk.rename(&format!("{DATA_DIR}/data/{area}/{name}"), &format!("archived-{name}"));
         moved.expect("the disk has no fault");
     }
 }

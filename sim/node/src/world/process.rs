@@ -205,6 +205,7 @@ impl World {
             self.executor.kill(process);
             self.executor.enter(process, || drop((machine.copies.take(), machine.node.take())));
         }
+        self.truth.borrow_mut().invalidate(self.now());
         survivor.set_fuse(None);
         self.executor.trace(survivor.trace_hash());
         machine.disk.replace(survivor);
