@@ -70,6 +70,7 @@ impl Reader {
 
     /// Checks the header against all records.
     pub(crate) fn verify(&self) -> Result<(), StoreFault> {
+        self.base.check_file()?;
         let mut tally = Tally::default();
         self.scan_from(&[], |key, value| tally.add(key, value).map(|()| Flow::Continue))?;
         tally.check(&self.header)

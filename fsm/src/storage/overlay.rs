@@ -28,9 +28,11 @@ const CHECKPOINT_MIN: usize = 16 << 20;
 /// A checkpoint waits for at most this many entries, which a restart must replay.
 const REPLAY_ENTRIES: u64 = 750_000;
 /// A checkpoint rewrites a page of this size for each changed row that has no changed neighbour.
-const PAGE_BYTES: usize = 4096;
+pub(super) const PAGE_BYTES: usize = 4096;
 /// The most steps of a checkpoint. While a snapshot pins pages, each step makes redb revisit those of all earlier steps.
 const STEPS: usize = 1024;
+/// The same for a small state, whose steps mostly append history. Larger steps would delay the writes of a large state.
+const SMALL_STATE_STEPS: usize = 96;
 
 /// The sizes of an overlay, in the bytes that [`Layer::bytes`] counts.
 #[derive(Copy, Clone, Debug)]
@@ -74,7 +76,7 @@ impl Limits {
             checkpoint: max.min(wanted.max(CHECKPOINT_MIN).max(shares.unit / 2)) / 4 * 3,
             removals: small / 4096,
             // Each step is a transaction, which costs far more than a few adjacent rows.
-            slice: max.max(small) / STEPS,
+            slice: max.max(small) / if wanted > small { STEPS } else { SMALL_STATE_STEPS },
             index: shares.index,
             unindexed: shares.unit >> 16,
             cached: if wanted > shares.unit / 4 { shares.rows } else { small_cache },
@@ -183,7 +185,8 @@ mod tests {
             [it.checkpoint, it.max, it.cached].map(|bytes| bytes >> 20)
         });
         assert_eq!(sizes, [[24, 48, 16], [73, 97, 1024], [192, 256, 1024], [6, 8, 1024]]);
-        assert_eq!(limits(10_000_000).replacing(limits(0), 0).slice, limits(0).slice);
+        assert_eq!(limits(10_000_000).replacing(limits(0), 0).slice, 48 << 10);
+        assert_eq!([10_000, 1_000_000].map(|rows| limits(rows).slice >> 10), [512, 256]);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, 0), 256 << 20);
         assert_eq!(limits(1_000_000).checkpoint_wait(usize::MAX, REPLAY_ENTRIES), 0);
         assert_eq!(limits(10_000_000).checkpoint_wait(usize::MAX, 0), 0);

@@ -68,6 +68,11 @@ impl Base {
         self.gate.run("count the rows", || self.table.len())
     }
 
+    /// Fails if the file has had a fault, which cached pages would hide.
+    pub(crate) fn check_file(&self) -> Result<(), StoreFault> {
+        self.gate.check()
+    }
+
     /// The size of the rows and of their pages. It reads every page.
     pub(super) fn density(&self) -> Result<Density, StoreFault> {
         let stats = self.gate.run("measure the rows", || self.table.stats())?;

@@ -2,16 +2,21 @@
 
 use crate::storage::backend::Gate;
 use crate::storage::is_queued;
-use crate::storage::overlay::Row;
+use crate::storage::overlay::{PAGE_BYTES, Row};
 use crate::storage::panic_guard::Contained;
 use holdfast_consensus::fault::StoreFault;
-use redb::CursorError;
+use redb::{CursorError, ReadableTable, StorageError};
 use std::ops::Bound;
 
 const WHAT: &str = "write a record";
 
 /// After this many new records in a row, the following ones are probably new and adjacent too.
 const STREAK: usize = 16;
+
+/// A range is rebuilt only for at least this many rows, which fill several pages.
+const REBUILD_ROWS_MIN: usize = 64;
+/// Its old records may be this many times as large as the rows. Inserting the rows would then split most of its pages anyway.
+const REBUILD_FACTOR: usize = 16;
 
 type Table<'txn> = redb::Table<'txn, &'static [u8], &'static [u8]>;
 
@@ -22,7 +27,10 @@ pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<
     };
     for run in rows.chunk_by(is_alike) {
         match run {
-            [first, ..] if !first.is_removed() => insert(table, gate, run)?,
+            [first, ..] if !first.is_removed() => match merge_range(table, gate, run)? {
+                Some(merged) => replace_range(table, gate, &merged)?,
+                None => insert(table, gate, run)?,
+            },
             [first, .., last] if is_queued(first.key()) => {
                 let stays =
                     |key: &[u8], _: &[u8]| run.binary_search_by_key(&key, Row::key).is_err();
@@ -33,6 +41,48 @@ pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<
             }
         }
     }
+    Ok(())
+}
+
+/// Returns the rows with the records between them, if they add many keys to a range. Inserting those one by one
+/// would leave its pages half empty.
+fn merge_range(
+    table: &Table<'_>,
+    gate: &Gate,
+    rows: &[Row],
+) -> Result<Option<Vec<Row>>, StoreFault> {
+    let [first, .., last] = rows else { return Ok(None) };
+    if rows.len() < REBUILD_ROWS_MIN || is_queued(first.key()) {
+        return Ok(None);
+    }
+    gate.run(WHAT, || -> Result<_, StorageError> {
+        // One sample tells added keys from overwritten ones, which split no page.
+        if table.get(rows[rows.len() / 2].key())?.is_some() {
+            return Ok(None);
+        }
+        let mut merged = Vec::with_capacity(rows.len());
+        let mut new = rows.iter().peekable();
+        let weight: usize = rows.iter().map(Row::weight).sum();
+        // A checkpoint's space allows for one page for each row.
+        let mut budget = (REBUILD_FACTOR * weight).min(rows.len() * PAGE_BYTES);
+        for old in table.range::<&[u8]>(first.key()..=last.key())? {
+            let (key, value) = old?;
+            let old = Row::new(key.value(), Some(value.value()));
+            let Some(left) = budget.checked_sub(old.weight()) else { return Ok(None) };
+            budget = left;
+            merged.extend(std::iter::from_fn(|| new.next_if(|row| row.key() < old.key())).cloned());
+            merged.push(new.next_if(|row| row.key() == old.key()).cloned().unwrap_or(old));
+        }
+        merged.extend(new.cloned());
+        Ok(Some(merged))
+    })
+}
+
+/// Replaces all records from the first row to the last with these rows, in full pages.
+fn replace_range(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<(), StoreFault> {
+    let range = rows[0].key()..=rows[rows.len() - 1].key();
+    gate.run(WHAT, || table.retain_in(range, |_: &[u8], _: &[u8]| false))?;
+    assert_eq!(append(table, gate, rows)?, rows.len(), "every row fits into the emptied range");
     Ok(())
 }
 
