@@ -113,9 +113,13 @@ pub(crate) fn native(options: &Options, report: &mut Report) -> Outcome {
             (Load { op, ..Load::writes(clients, seconds) }, [Way::Binary, Way::Http]);
         let results = turns.run(&ways, |it, way| it.measure(way, load))?;
         for (way, protocol) in ways.into_iter().zip(["binary", "HTTP"]) {
-            let clients = if clients == 1 { "1 client" } else { "256 clients" };
-            let what = format!("{protocol} {name} per second, {clients}");
+            let count = if clients == 1 { "1 client" } else { "256 clients" };
+            let what = format!("{protocol} {name} per second, {count}");
             results.report(report, &["native"], (way, Metric::Rate), &what);
+            if clients > 1 {
+                let what = "CPU time of the load generator for each, us";
+                results.report(report, &["native"], (way, Metric::ClientCpu), what);
+            }
         }
     }
     Ok(())

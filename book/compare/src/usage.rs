@@ -5,6 +5,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The positions of the user and system times in `stat`, after the program name.
+const OWN_TIMES: usize = 11;
+const CHILDREN_TIMES: usize = 13;
+
 fn read<T>(pid: u32, file: &str, parse: fn(&str) -> Option<T>) -> Result<T, CompareError> {
     let path = PathBuf::from(format!("/proc/{pid}/{file}"));
     let text = fs::read_to_string(&path).map_err(|e| CompareError::disk("read", &path, &e))?;
@@ -16,7 +20,7 @@ fn read<T>(pid: u32, file: &str, parse: fn(&str) -> Option<T>) -> Result<T, Comp
 pub(crate) fn cpu(pids: &[u32]) -> Result<Duration, CompareError> {
     let ticks: u64 =
         pids.iter().map(|pid| read(*pid, "stat", parse_ticks)).sum::<Result<_, _>>()?;
-    Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+    Ok(duration(ticks))
 }
 
 /// The CPU time of this process in microseconds, divided by `ops`.
@@ -24,9 +28,22 @@ pub(crate) fn own_cpu_us(ops: u64) -> Result<f64, CompareError> {
     Ok(cpu(&[std::process::id()])?.as_secs_f64() * 1e6 / ops.max(1) as f64)
 }
 
+/// The CPU time of this process's children that have ended.
+pub(crate) fn ended_children_cpu() -> Result<Duration, CompareError> {
+    read(std::process::id(), "stat", |stat| sum_of_two_fields(stat, CHILDREN_TIMES)).map(duration)
+}
+
+fn duration(ticks: u64) -> Duration {
+    Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
 fn parse_ticks(stat: &str) -> Option<u64> {
-    // The program name may contain spaces. User and system time are the 12th and 13th fields after it.
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).map(str::parse::<u64>);
+    sum_of_two_fields(stat, OWN_TIMES)
+}
+
+fn sum_of_two_fields(stat: &str, first: usize) -> Option<u64> {
+    // The program name may contain spaces.
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(first).map(str::parse::<u64>);
     Some(fields.next()?.ok()? + fields.next()?.ok()?)
 }
 

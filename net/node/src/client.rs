@@ -1,6 +1,11 @@
 //! A small HTTP client: one keep-alive connection to one endpoint. Used by the command line and
 //! by nodes that ask each other for their status.
 
+mod lean;
+
+#[doc(hidden)]
+pub use lean::LeanClient;
+
 use bytes::Bytes;
 use holdfast_client::address::BaseUrl;
 use holdfast_client::tls::{BadFile, Files, Tls};

@@ -59,7 +59,7 @@ pub(crate) struct Figures {
     pub(crate) errors: u64,
     /// Seconds until a restarted Kubernetes API server is ready.
     pub(crate) ready_s: Option<f64>,
-    /// CPU time of the generator for one operation. `holdfast bench` omits it.
+    /// CPU time of the generator for one operation. It is measured from outside for `holdfast bench`.
     pub(crate) client_cpu_us: Option<f64>,
 }
 
@@ -150,12 +150,17 @@ impl Cluster {
     ) -> Result<Sample, CompareError> {
         let pids = self.pids();
         let (before, mut peak) = (usage::cpu(&pids)?, Footprint::default());
+        let children_before = usage::ended_children_cpu()?;
         let mut generator = start(self)?;
-        let figures = generator.finish(|| {
+        let mut figures = generator.finish(|| {
             self.check_running()?;
             peak = peak.max(Footprint::largest(&pids)?);
             Ok(())
         })?;
+        let client_cpu = usage::ended_children_cpu()?.saturating_sub(children_before);
+        figures
+            .client_cpu_us
+            .get_or_insert(client_cpu.as_secs_f64() * 1e6 / figures.ops.max(1) as f64);
         if figures.errors > 0 {
             let why =
                 format!("{} of {} requests failed", figures.errors, figures.ops + figures.errors);

@@ -5,7 +5,7 @@ use super::requests::{Fate, Request};
 use crate::cli::ask::describe;
 use crate::cli::failover::{HEAD_START, race};
 use bytes::Bytes;
-use holdfast_node::client::{Answer, Client, ClientError};
+use holdfast_node::client::{Answer, ClientError, LeanClient};
 use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -15,7 +15,7 @@ const BATCH: &str = "/v1/batch";
 pub(super) struct Caller {
     /// Selects the endpoint, modulo their number.
     turn: usize,
-    connection: Option<Client>,
+    connection: Option<LeanClient>,
 }
 
 impl Caller {
@@ -28,12 +28,12 @@ impl Caller {
     }
 
     /// Connects to the first endpoint that responds, starting with this client's own.
-    async fn connect(&mut self, shared: &Shared) -> Result<Client, ClientError> {
+    async fn connect(&mut self, shared: &Shared) -> Result<LeanClient, ClientError> {
         let mut order = shared.endpoints.clone();
         order.rotate_left(self.turn % shared.endpoints.len());
         let live = race(&order, HEAD_START, shared.timeout).await?;
         self.turn += order.iter().position(|endpoint| *endpoint == live.endpoint).unwrap_or(0);
-        Ok(live.client)
+        live.client.into_lean().await
     }
 
     /// Sends the operations in one request, and returns the outcome of each.
@@ -48,11 +48,11 @@ impl Caller {
         };
         let (method, path, body) = encode(requests);
         let reads = method == Method::GET;
-        let answer = match connection.request(method, &path, body, shared.timeout).await {
+        let answer = match connection.request(&method, &path, &body, shared.timeout).await {
             Ok(answer) => answer,
             Err(e) => return all(Fate::Unknown(e.to_string())),
         };
-        self.connection = Some(connection);
+        self.connection = Some(connection).filter(|it| !it.is_closed());
         // A read of a missing key counts as a success.
         if reads && (answer.status.is_success() || answer.status == StatusCode::NOT_FOUND) {
             return all(Fate::Acked(None));
