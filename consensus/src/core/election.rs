@@ -430,6 +430,9 @@ impl Core {
         let term = if granted { request.term } else { shared.term() };
         let reply = Message::VoteReply { term, pre: true, asked: request.term, granted };
         shared.send_urgent(from, reply);
+        if !sticky {
+            shared.record_candidate(from, request.last);
+        }
         if granted {
             self.yield_turn(from, request.last);
         }

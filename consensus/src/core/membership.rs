@@ -28,12 +28,13 @@ impl Shared {
     ///
     /// Holdfast adds two conditions. The disk must be working, so that the member's vote can become
     /// durable. Neither the log nor the state may need repair, because a leader must be able to send
-    /// both.
+    /// both. A member without state makes an exception for an heir (`repair.rs`).
     pub(crate) fn can_campaign(&self) -> bool {
         self.is_eligible_voter()
             && !self.disk.poisoned()
             && !self.write_stalled()
-            && !self.needs_repair()
+            && !self.has_corruption()
+            && (self.repair.missing_state.is_none() || self.repair.heir.is_some())
     }
 
     /// True if this member is a voter in the latest configuration, or in the previous one while the

@@ -13,7 +13,8 @@
 //! - Compacted entries are repaired with the leader's snapshot, or with any member's snapshot while
 //!   there is no leader.
 //! - A member that has lost its state and its snapshot requests a snapshot in the same way. Its log
-//!   is intact, so it still votes and acknowledges entries.
+//!   is intact, so it still votes and acknowledges entries. If that log is the longest, it leads just
+//!   long enough to replicate it to a member that has a state.
 
 use super::Core;
 use super::progress::SendContext;
@@ -62,6 +63,8 @@ pub(crate) struct Repair {
     senders: BTreeSet<MemberId>,
     /// The state can only be rebuilt from a peer's snapshot that reaches this index.
     pub(super) missing_state: Option<Index>,
+    /// While the state is missing: a candidate that this member has rejected only for its shorter log.
+    pub(super) heir: Option<MemberId>,
 }
 
 /// The request for a snapshot that reaches `through`. No log has an entry at index zero, so peers
@@ -81,6 +84,7 @@ impl Repair {
         let pending = self.pending.as_ref().map(|pending| (pending.to, &pending.wants));
         (self.request_id, pending, &self.writing, self.next_peer, &self.senders).hash(h);
         self.missing_state.iter().for_each(|through| through.hash(h));
+        self.heir.iter().for_each(|heir| heir.hash(h));
     }
 
     /// Forgets the repair write in flight, which will not complete.
@@ -93,6 +97,18 @@ impl Shared {
     /// True while this member needs entries or a snapshot from a peer.
     pub(crate) fn needs_repair(&self) -> bool {
         self.has_corruption() || self.repair.missing_state.is_some()
+    }
+
+    /// Records a pre-vote request that reaches a member without state and without a leader. If only such members
+    /// have the longest log, no other can win, and its state may be too old for them until it has their entries.
+    pub(crate) fn record_candidate(&mut self, from: MemberId, last: LogId) {
+        let can_catch_up = self.log.base().index <= last.index && last < self.log.last();
+        if self.repair.missing_state.is_some()
+            && can_catch_up
+            && self.log.membership().1.is_voter(from)
+        {
+            self.repair.heir = Some(from);
+        }
     }
 
     /// Returns the time at which `check_repair_timer` must run next.
@@ -226,14 +242,37 @@ impl Core {
     /// Starts or ends the search for a snapshot that reaches `through`. Returns true if that is a
     /// change, which takes effect in the next step.
     pub(crate) fn set_missing_state(&mut self, through: Option<Index>) -> bool {
-        std::mem::replace(&mut self.shared.repair.missing_state, through) != through
+        let repair = &mut self.shared.repair;
+        if through.is_none() && repair.missing_state.is_some() {
+            (repair.heir, repair.failures) = (None, 0);
+        }
+        std::mem::replace(&mut repair.missing_state, through) != through
+    }
+
+    /// A member without state campaigns only for an heir, and leads only while it transfers leadership.
+    ///
+    /// Invariant (Leader Completeness): its log is intact, so its election is an ordinary one.
+    fn yield_without_state(&mut self) {
+        let shared = &mut self.shared;
+        match &mut self.role {
+            Role::Leader(leader) => {
+                if let Some(heir) = shared.repair.heir.take() {
+                    leader.transfer = Some(leader.new_transfer(heir, shared));
+                } else if leader.transfer.is_none() {
+                    self.step_down_for_corruption();
+                }
+            }
+            Role::Follower(_) if shared.leader.is_some() => shared.repair.heir = None,
+            _ if shared.repair.heir.is_none() => self.step_down_for_corruption(),
+            _ => {}
+        }
     }
 
     /// Times out the request in flight, and sends the next one when it is due.
     #[inline]
     pub(crate) fn check_repair_timer(&mut self) {
         if self.shared.repair.missing_state.is_some() {
-            self.step_down_for_corruption();
+            self.yield_without_state();
         }
         let shared = &mut self.shared;
         if !shared.needs_repair() {
@@ -383,6 +422,9 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::CoreConfig;
+    use crate::io::Input;
+    use crate::{HardState, Membership, Recovered};
 
     /// Terms 1 1 1 3 3 of entries 1 to 5.
     fn term_at(index: Index) -> Option<Term> {
@@ -403,6 +445,38 @@ mod tests {
         assert!(!anchored(5, (4, 6)), "this log is too short");
         assert!(anchored(5, (3, 6)), "the entry has the term of the anchor");
         assert!(!anchored(4, (1, 3)), "an earlier entry is not an anchor");
+    }
+
+    /// True if a member without state, whose log has the entries 6 to 9, campaigns after a pre-vote request.
+    fn campaigns_for(candidate_last: Option<u64>) -> bool {
+        let voters = (1..=3).map(|n| (MemberId(n), format!("n{n}")));
+        let recovered = Recovered {
+            hard: HardState { term: Term(1), voted_for: None },
+            first: Index(6),
+            base: LogId::new(1, 5),
+            last: LogId::new(1, 9),
+            terms: vec![LogId::new(1, 6)],
+            memberships: vec![(Index(1), Membership::of_voters(voters))],
+            ..Recovered::default()
+        };
+        let config = CoreConfig::new(MemberId(1));
+        let timeout = 2 * config.election_max;
+        let mut core = Core::new(config, 1, recovered, 0);
+        core.set_missing_state(Some(Index(5)));
+        let mut effects = Vec::new();
+        if let Some(index) = candidate_last {
+            let last = LogId::new(1, index);
+            let message = Message::Vote { term: Term(2), pre: true, last, transfer: false };
+            core.step(timeout, Input::Message { from: MemberId(2), message }, &mut effects);
+        }
+        core.step(2 * timeout, Input::Wake, &mut effects);
+        effects.iter().any(|it| matches!(it, Effect::Send { message: Message::Vote { .. }, .. }))
+    }
+
+    #[test]
+    fn member_without_state_campaigns_only_for_a_candidate_that_its_log_can_catch_up() {
+        let candidates = [None, Some(4), Some(5), Some(8), Some(9)];
+        assert_eq!(candidates.map(campaigns_for), [false, false, true, true, false]);
     }
 
     #[test]
