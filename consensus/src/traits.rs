@@ -220,6 +220,10 @@ pub struct DiskPlan {
     pub wants_snapshot: bool,
     /// Entries should wait until a checkpoint or a snapshot has advanced.
     pub wants_pause: bool,
+    /// A checkpoint releases the log, and a snapshot is written only for a peer.
+    pub snapshots_on_demand: bool,
+    /// About the size that a snapshot would have.
+    pub state_bytes: u64,
 }
 
 /// A deterministic state machine. Owned by the apply lane.

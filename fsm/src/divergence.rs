@@ -27,7 +27,7 @@ impl Contradicted {
         match self {
             Self::Rebuilt => {
                 "Start the node again: it sets this store aside and rebuilds it from its snapshot and \
-                 log. If it then stops again at once, those are wrong too"
+                 log, or from another member. If it then stops again at once, those are wrong too"
             }
             Self::Kept => "Its store is left unchanged",
         }

@@ -60,10 +60,11 @@ pub struct Metastore<D: Disk> {
     restores: u64,
     /// The gate of the latest restore's file, until that file is adopted.
     restoring: Option<Arc<Gate>>,
-    /// The file is missing or its sync failed, so it must be replaced by an empty store. After a
-    /// failed sync the kernel may drop the pages and report success the next time, so the content
-    /// must never be used again.
+    /// The file is missing or superseded, so it must be replaced by an empty store.
     must_recreate: bool,
+    /// A sync of the file failed. The kernel may drop the pages and report success the next time,
+    /// so the file must not be used as it is.
+    sync_failed: bool,
     /// Present if the options ask for a reserve.
     space: Option<Space<D>>,
     /// The files from which a corrupt store is rebuilt. A store without a replica has none.
@@ -140,6 +141,7 @@ impl<D: Disk> Metastore<D> {
             restores: 0,
             restoring: None,
             must_recreate: false,
+            sync_failed: false,
             space: None,
             log: None,
             is_ballast_lent: false,
@@ -253,6 +255,7 @@ impl<D: Disk> Metastore<D> {
     fn open_file(&mut self, mut summary: Option<Summary>) -> Result<(), OpenError> {
         self.abandon();
         self.abandon_compaction()?;
+        self.settle_failed_sync()?;
         if self.must_recreate {
             self.replace_with_empty()?;
         }
@@ -265,7 +268,7 @@ impl<D: Disk> Metastore<D> {
             summary = Summary::read(disk, &*open_existing(disk, STORE_FILE, Mode::Read)?.0);
         }
         let (store, header) =
-            Store::open(disk, STORE_FILE, &self.options, spare, summary, &mut self.must_recreate)?;
+            Store::open(disk, STORE_FILE, &self.options, spare, summary, &mut self.sync_failed)?;
         self.keep_summary(&store);
         // Otherwise a crash could lose the directory entry, and with it a completed checkpoint.
         sync_dir(&self.disk)?;
@@ -297,7 +300,7 @@ impl<D: Disk> Metastore<D> {
             .rename(NEW_FILE, STORE_FILE)
             .map_err(|e| disk_fault(&format!("rename {NEW_FILE}"), &e))?;
         sync_dir(&self.disk)?;
-        self.must_recreate = false;
+        (self.must_recreate, self.sync_failed) = (false, false);
         self.clear_corruption_marker()
     }
 
@@ -327,9 +330,7 @@ impl<D: Disk> Metastore<D> {
     ) -> Result<T, StoreFault> {
         let result = self.slot.store().and_then(|store| {
             let result = store.gate().check().and_then(|()| f(self, &store));
-            if store.gate().sync_failed() {
-                self.must_recreate = true;
-            }
+            self.sync_failed |= store.gate().sync_failed();
             result
         });
         if let Err(fault) = &result {
@@ -400,6 +401,7 @@ impl<D: Disk> Metastore<D> {
         }
         self.slot.versions.increment(batch.touched);
         self.slot.growth.fetch_add(batch.growth, std::sync::atomic::Ordering::Release);
+        self.slot.unscanned_bytes.fetch_add(bytes as u64, std::sync::atomic::Ordering::Relaxed);
         self.compacting.record_changes(batch.growth, batch.journal);
         // A store that applies entries is not waiting to be replaced.
         (self.header, self.history, self.restoring) = (header, batch.history, None);
@@ -571,7 +573,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         self.disk
             .rename(&path, STORE_FILE)
             .map_err(|e| disk_fault(&format!("rename {path}"), &e))?;
-        self.must_recreate = false;
+        (self.must_recreate, self.sync_failed) = (false, false);
         self.restoring = None;
         self.clear_corruption_marker()?;
         self.slot.set_rebuilt(false);
@@ -623,6 +625,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         }
         if (std::mem::take(&mut self.can_skip_reopen) || restore_lacked_space)
             && !self.must_recreate
+            && !self.sync_failed
             && self.slot.store().is_ok()
         {
             // A store that rejects entries gets no space until it notices that its checkpoint has

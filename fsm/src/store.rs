@@ -203,15 +203,15 @@ impl Store {
     /// Checks the store at `path` for consistency and against the options, and opens it for
     /// writing. redb repairs an unclean shutdown. A rejected store is not modified.
     ///
-    /// `spare` is released if the file must grow on a full disk. `must_recreate` is set if the sync
-    /// of the repair failed, after which the file must not be used again.
+    /// `spare` is released if the file must grow on a full disk. `sync_failed` is set if the sync
+    /// of the repair failed, after which the file must not be used as it is.
     pub(crate) fn open<D: Disk>(
         disk: &D,
         path: &str,
         options: &StoreOptions,
         spare: Option<Arc<dyn SpareSpace>>,
         summary: Option<Summary>,
-        must_recreate: &mut bool,
+        sync_failed: &mut bool,
     ) -> Result<(Self, Header), OpenError> {
         let checksums = summary.as_ref().map(|summary| summary.checksums.clone());
         let file = open_existing(disk, path, Mode::Write)?.0;
@@ -230,7 +230,7 @@ impl Store {
             state.meta.marker_bytes = totals.marker_bytes;
         });
         if let Err(e) = io.flush_buffered().and_then(|()| io.make_sparse()) {
-            *must_recreate |= store.gate().sync_failed();
+            *sync_failed |= store.gate().sync_failed();
             return Err(file_fault("open the store", &e).into());
         }
         Ok((store, header))

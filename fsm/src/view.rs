@@ -136,6 +136,8 @@ pub(crate) struct Slot {
     pub(crate) compaction: CompactionStatus,
     /// The net bytes that entries have added to the records since the store was first opened.
     pub(crate) growth: AtomicI64,
+    /// The weight of the entries that were applied since the last full scan began.
+    pub(crate) unscanned_bytes: AtomicU64,
     /// `None` if the store manages no disk space.
     space: RwLock<Option<space::Published>>,
 }

@@ -5,10 +5,10 @@ use crate::common::start::{formed, history, persist, start_with_reserve, try_sta
 use crate::common::{apply_one, fresh, open, put, restore, snapshot};
 use holdfast_consensus::Index;
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
-use holdfast_fsm::backup::{Footprint, RedundantFiles};
+use holdfast_fsm::backup::{Footprint, RedundantFiles, write_snapshot};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
-use holdfast_log::mem_disk::Op;
+use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::restore::catch_up;
 use holdfast_log::{MemDisk, Overlay};
 use std::error::Error;
@@ -63,13 +63,53 @@ fn corrupt_entry(disk: &MemDisk) {
 fn one_snapshot_and_the_log_are_kept_and_have_the_whole_state() {
     let disk = member();
     let expected = try_start(&MemDisk::from_files(disk.files())).unwrap().store.applied().digest;
-    let RedundantFiles { reserves, store } = redundant(&disk);
+    let RedundantFiles { reserves, store, .. } = redundant(&disk);
     reserves.iter().chain(&store).for_each(|path| disk.unlink(path).unwrap());
     let count = |prefix| disk.files().keys().filter(|path| path.starts_with(prefix)).count();
     assert_eq!(["store/", "snap/", "log/spare"].map(count), [0, 1, 0]);
     let mut started = try_start(&disk).unwrap();
     catch_up::<Box<dyn Error>>(&started.log, &mut started.store).unwrap();
     assert_eq!(started.store.applied().digest, expected);
+}
+
+/// A stopped member whose checkpoints have released its log.
+fn member_without_snapshot() -> MemDisk {
+    let disk = member();
+    let snapshots = disk.files().into_keys().filter(|path| path.ends_with(".snap"));
+    snapshots.for_each(|path| disk.unlink(&path).expect("the disk works"));
+    disk
+}
+
+#[test]
+fn a_store_that_is_the_only_copy_is_kept_until_it_has_a_snapshot() {
+    let disk = member_without_snapshot();
+    let expected = try_start(&MemDisk::from_files(disk.files())).unwrap().store.applied().digest;
+    let RedundantFiles { store, only_copy, .. } = redundant(&disk);
+    assert_eq!(store, Vec::<String>::new());
+    write_snapshot(&disk, 0).unwrap();
+    let RedundantFiles { store, .. } = redundant(&disk);
+    assert_eq!(store, only_copy.unwrap().files);
+    store.iter().for_each(|path| disk.unlink(path).unwrap());
+    let mut started = try_start(&disk).unwrap();
+    catch_up::<Box<dyn Error>>(&started.log, &mut started.store).unwrap();
+    assert_eq!(started.store.applied().digest, expected);
+}
+
+#[test]
+fn a_store_that_is_the_only_copy_survives_a_failed_sync() {
+    let disk = member_without_snapshot();
+    let mut started = start_with_reserve(&disk);
+    let entries = history(LAST + 50);
+    persist(&mut started, &entries.starting_at(Index(LAST + 1)));
+    started.store.apply(&entries, &mut Vec::new()).unwrap();
+    let expected = started.store.applied().digest;
+    disk.fail_next(Op::Sync, "meta.redb");
+    started.store.checkpoint().unwrap_err();
+    assert!(started.store.reopen().unwrap().last.index >= Index(LAST));
+    started.store.apply(&entries, &mut Vec::new()).unwrap();
+    started.store.checkpoint().unwrap();
+    let restarted = try_start(&disk.crash(&mut LoseAll)).unwrap();
+    assert_eq!(restarted.store.view().verify_digest().unwrap().value, expected);
 }
 
 #[test]
@@ -90,7 +130,8 @@ fn everything_is_kept_unless_that_copy_verifies() {
     for damage in [corrupt_snapshot, corrupt_entry, lose_segment, lose_identity] {
         let disk = member();
         damage(&disk);
-        let only_ballast = RedundantFiles { reserves: vec!["store/reserve".into()], store: vec![] };
+        let only_ballast =
+            RedundantFiles { reserves: vec!["store/reserve".into()], ..RedundantFiles::default() };
         assert_eq!(redundant(&disk), only_ballast);
     }
 }

@@ -105,6 +105,12 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(store)
     }
 
+    /// Opens the directory of a stopped member, without its log. The caller must hold the directory's lock.
+    #[doc(hidden)]
+    pub fn of_stopped_member(disk: D) -> Result<Self, LogFault> {
+        Self::open(disk, None)
+    }
+
     /// Opens the directory of a fenced member without modifying it.
     pub(crate) fn open_read_only(disk: D) -> Result<Self, LogFault> {
         let published = Arc::new(Mutex::new(Self::find(&disk)?));

@@ -414,6 +414,7 @@ impl Progress {
         let base = shared.log.base().index;
         let Some(meta) = shared.log.snapshot().filter(|m| m.last.index >= base).cloned() else {
             self.retry_at = shared.now + shared.config.heartbeat;
+            shared.lacks_snapshot |= self.is_responsive(shared.now, shared);
             shared.mark(Mark::NoSnapshotToOffer);
             return;
         };

@@ -73,6 +73,8 @@ pub(crate) struct Shared {
     pub(crate) incoming_snapshot: Option<IncomingSnapshot>,
     /// The repair of corrupt entries from other members.
     pub(crate) repair: Repair,
+    /// A responsive follower needs a snapshot, and none reaches the log. The driver takes this flag.
+    pub(crate) lacks_snapshot: bool,
     /// True if this member cannot trust its stored state. It neither votes, campaigns, acknowledges
     /// nor follows.
     pub(crate) fenced: bool,
@@ -135,6 +137,7 @@ impl Shared {
             lease_grants: LeaseGrants::default(),
             incoming_snapshot: None,
             repair: Repair::default(),
+            lacks_snapshot: false,
             fenced: false,
             last_fetch_id: FetchId(0),
             last_transfer_id: TransferId(0),

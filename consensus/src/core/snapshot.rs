@@ -97,6 +97,11 @@ impl Core {
         self.shared.install(meta);
     }
 
+    /// True if this leader has had no snapshot for a follower since the last call.
+    pub(crate) fn take_snapshot_demand(&mut self) -> bool {
+        std::mem::take(&mut self.shared.lacks_snapshot)
+    }
+
     /// Forgets an incoming transfer that was aborted.
     pub(crate) fn on_snapshot_aborted(&mut self, transfer: TransferId) {
         if self.shared.incoming_snapshot.as_ref().is_some_and(|e| e.transfer == transfer) {

@@ -276,7 +276,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let over_threshold = lane.dirty_bytes
             >= self.config.checkpoint_bytes.max(M::checkpoint_bytes(&self.view))
             || lane.dirty_since.is_some_and(|at| at + self.checkpoint_interval() <= self.now);
-        let is_due = over_threshold || lane.checkpoint_wanted || is_retry;
+        let frees_log = self.snapshots_on_demand() && self.log_needs_release();
+        let is_due = over_threshold || lane.checkpoint_wanted || is_retry || frees_log;
         let is_due = lane.checkpoint.map_or(is_due, |checkpoint| checkpoint.poll_at <= self.now);
         (is_dirty && is_due || lane.planned_checkpoint().is_some_and(|at| at <= self.now))
             && self.core.durable_last().index >= lane.applied.last.index

@@ -524,6 +524,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.pump_log();
             self.hide_unreplayable();
             self.pump_state_repair();
+            self.pump_snapshot_demand();
             self.pump_apply();
             self.pump_receiving();
             self.pump_shipping();

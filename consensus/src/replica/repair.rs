@@ -16,7 +16,7 @@ use crate::message::{Message, SendLane};
 use crate::testimony::FORGOTTEN;
 use crate::traits::{LogReader, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Membership, Recovered};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 pub(super) const MISSING_STATE: &str = "this member has no intact state or snapshot, and waits for a \
     snapshot from another member; keep the others running";
@@ -35,6 +35,8 @@ pub(super) struct RepairRequests {
     queue: VecDeque<RepairRequest>,
     /// The request whose read job is in flight.
     in_flight: Option<RepairRequest>,
+    /// The requests that wait for a snapshot to be written, by peer.
+    deferred: BTreeMap<MemberId, RepairRequest>,
 }
 
 /// A summary of the log's corrupt entries, for display.
@@ -103,7 +105,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn pump_state_repair(&mut self) {
         let through = self.missing_state();
         if self.core.set_missing_state(through) && through.is_some() {
-            self.observe(Event::SnapshotFailed { why: MISSING_STATE.to_owned() });
+            // A member with snapshots on demand has none that could have failed.
+            if self.newest_snapshot.is_some() {
+                self.observe(Event::SnapshotFailed { why: MISSING_STATE.to_owned() });
+            }
             self.feed(Input::Wake);
         }
     }
@@ -115,14 +120,29 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Some(other) => *other = request,
             None => self.repair_requests.queue.push_back(request),
         }
-        if requested_snapshot(&wants).is_some_and(|through| through > self.snapshot_index()) {
-            return self.request_snapshot();
-        }
-        if wants.iter().any(|want| want.index < self.core.first()) {
-            self.offer_repair_snapshot(from);
+        let base = self.core.first().prev();
+        let is_compacted = wants.iter().any(|want| want.index <= base);
+        let needed = requested_snapshot(&wants).or(is_compacted.then_some(base));
+        match needed {
+            Some(through) if through > self.snapshot_index() => {
+                if self.core.role() == RoleKind::Leader || self.may_send_repair_snapshot(from) {
+                    self.repair_requests.deferred.insert(from, RepairRequest { from, ask, wants });
+                    self.supply_snapshot(through);
+                }
+                return;
+            }
+            Some(_) => self.offer_repair_snapshot(from),
+            None => {}
         }
         // If this member leads, the core sends a snapshot when needed, as to any follower.
         self.feed(Input::Message { from, message: Message::Repair { ask, wants } });
+    }
+
+    /// Offers a new snapshot to the peers that wait for it. They may not ask again before the log has passed it.
+    pub(super) fn resume_repair_requests(&mut self) {
+        for request in std::mem::take(&mut self.repair_requests.deferred).into_values() {
+            self.on_repair(request.from, request.ask, request.wants);
+        }
     }
 
     /// True if this member can determine which entry belongs at the corrupt index.

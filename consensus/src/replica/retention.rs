@@ -4,9 +4,11 @@
 //! The **limit** is the size of the state, or [`SnapshotPolicy::min_log_bytes`] if that is larger. A
 //! snapshot is due once it would release that much log, so snapshots write no more than the log
 //! does. That much of the newest log stays for lagging followers. A disk budget can lower the limit.
+//! With snapshots on demand, a checkpoint takes the place of the snapshot.
 //! Sizes are those of whole segments, because padding can far exceed small entries.
 
 use super::{Replica, ReplicaConfig};
+use crate::core::PeerStatus;
 use crate::traits::{LogReader, LogSpace, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Micros};
 
@@ -157,6 +159,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// The size that a snapshot would have now: that of the newest one, plus the growth since then. Growth before the
     /// last start is not known, so a restart can make a snapshot due early.
     fn state_bytes(&self) -> u64 {
+        if let Some(plan) = self.apply.plan.filter(|plan| plan.snapshots_on_demand) {
+            return plan.state_bytes;
+        }
         let growth = M::growth(&self.view).wrapping_sub(self.retention.snapshot_growth);
         self.newest_snapshot.as_ref().map_or(0, |meta| meta.bytes.saturating_add_signed(growth))
     }
@@ -176,7 +181,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// True if the log can continue only in its own segments. With a plan, the space for the
     /// snapshot that releases them is reserved.
-    fn must_reuse_segments(&self) -> bool {
+    pub(super) fn must_reuse_segments(&self) -> bool {
         // The log itself reports this only in its last segment, which may not outlast a snapshot.
         let available = self.retention.space.as_ref().and_then(|space| space.available);
         let segment = self.retention.segments().first().map_or(0, |(_, bytes)| *bytes);
@@ -184,10 +189,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         is_full && self.apply.plan.is_some()
     }
 
-    /// The bytes that only a new snapshot can release.
-    fn bytes_since_snapshot(&self) -> u64 {
+    /// The bytes that only a new snapshot or checkpoint can release.
+    fn uncovered_bytes(&self) -> u64 {
         let applied = self.retention.bytes_through(self.apply.applied.last.index);
-        applied.saturating_sub(self.retention.bytes_through(self.snapshot_index()))
+        applied.saturating_sub(self.retention.bytes_through(self.covered_index()))
     }
 
     fn pressure(&self) -> Pressure {
@@ -209,9 +214,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
-    /// True if the log is so large that a snapshot is due, however few entries it holds.
-    pub(super) fn log_needs_snapshot(&self) -> bool {
-        let (since, state) = (self.bytes_since_snapshot(), self.state_bytes());
+    /// True if the log is so large that a snapshot or a checkpoint is due, however few entries it holds.
+    pub(super) fn log_needs_release(&self) -> bool {
+        let (since, state) = (self.uncovered_bytes(), self.state_bytes());
         let early = match self.pressure() {
             Pressure::None => u64::MAX,
             Pressure::Full if self.must_reuse_segments() => 0,
@@ -221,7 +226,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     pub(super) fn log_index_is_full(&self) -> bool {
-        self.entries_since_snapshot() >= self.retention.policy.max_log_entries
+        let uncovered = self.apply.applied.last.index.0.saturating_sub(self.covered_index().0);
+        uncovered >= self.retention.policy.max_log_entries
     }
 
     /// True if the entry count alone does not justify a snapshot, because it would write more than
@@ -230,12 +236,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         !self.retention.policy.fixed_snapshot_entries
             && self.retention.space.is_some()
             && !self.log_index_is_full()
-            && self.state_bytes() > self.bytes_since_snapshot().max(self.build.applied_weight)
+            && self.state_bytes() > self.uncovered_bytes().max(self.build.applied_weight)
     }
 
     /// Returns the index through which the log exceeds its size limit, at most `snapshot`.
     pub(super) fn excess_through(&self, snapshot: Index) -> Index {
-        let (limit, since) = (self.log_limit(), self.bytes_since_snapshot());
+        let (limit, since) = (self.log_limit(), self.uncovered_bytes());
         let (usual, catching_up) = match self.pressure() {
             Pressure::None if self.retention.policy.fixed_kept_entries => (u64::MAX, u64::MAX),
             Pressure::None => (
@@ -257,6 +263,23 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         spared.max(self.retention.bound_retaining(catching_up, snapshot))
     }
 
+    /// The lowest index after which any follower may continue from this log, within the log's limits. That includes
+    /// one that is away, even if this leader has never heard how far it is.
+    pub(super) fn needed_by_followers(&self) -> Option<Index> {
+        let oldest = self.core.last().index.0.saturating_sub(self.retention.policy.max_log_entries);
+        let can_continue = |peer: &PeerStatus| {
+            peer.match_index == Index(0) || peer.match_index.next() >= self.core.first()
+        };
+        let needed = |peer: PeerStatus| {
+            let is_responsive = peer.silent.is_some_and(|silent| silent < FOLLOWER_SILENT);
+            let bytes =
+                self.log_limit().saturating_mul(if is_responsive { CATCH_UP_FACTOR } else { 1 });
+            let within_limit = self.retention.bound_retaining(bytes, self.covered_index());
+            peer.match_index.max(within_limit).max(Index(oldest))
+        };
+        self.core.peers(self.now).into_iter().filter(can_continue).map(needed).min()
+    }
+
     /// The lowest index after which a responsive follower will continue from this log.
     fn slowest_follower(&self) -> Option<Index> {
         let peers = self.core.peers(self.now).into_iter();
@@ -276,7 +299,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// machine's reserve, which requires that it releases at least as much as it takes. Loans
     /// become rarer while they fail, because another process could take the space during each one.
     pub(super) fn request_loan(&mut self) -> bool {
-        let since = self.bytes_since_snapshot();
+        let since = self.uncovered_bytes();
         if since < self.retention.negligible_bytes() || self.retention.loan == Loan::Active {
             return false;
         }

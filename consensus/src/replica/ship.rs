@@ -97,7 +97,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// True if there is no leader, this member's state is trustworthy, and `to` is a member.
-    fn may_send_repair_snapshot(&self, to: MemberId) -> bool {
+    pub(super) fn may_send_repair_snapshot(&self, to: MemberId) -> bool {
         self.core.leader().is_none()
             && self.fenced.is_none()
             && !self.is_disputed()

@@ -3,6 +3,12 @@
 //! The apply lane *pins* an immutable image of the state, and the build lane writes it out while
 //! more entries are applied (dissertation 5.1.1). The cooldown between snapshots is a Holdfast
 //! extension that leaves disk bandwidth for the log.
+//!
+//! A replica normally keeps a *standing* snapshot that reaches its log. A state machine with a durable
+//! store may ask for snapshots *on demand* instead (dissertation 5.2). Its checkpoints then release the
+//! log, and a snapshot is written only for a peer.
+//!
+//! Invariant: the log is compacted only through entries that are durable in the store.
 
 use super::Replica;
 use super::receive::Install;
@@ -54,6 +60,10 @@ pub(super) struct Build {
     pub(super) unreadable: bool,
     /// True from [`Replica::request_snapshot`] until the next pin.
     is_requested: bool,
+    /// The last entry of the last pinned image.
+    pinned: Index,
+    /// By this time, the last snapshot has been offered to the peers that wait for it.
+    offered_by: Micros,
 }
 
 impl Build {
@@ -78,6 +88,45 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.build.cooldown_until = 0;
     }
 
+    pub(super) fn snapshots_on_demand(&self) -> bool {
+        self.apply.plan.is_some_and(|plan| plan.snapshots_on_demand)
+    }
+
+    /// Writes a snapshot for a peer that needs one through this index, unless one is in progress.
+    pub(super) fn supply_snapshot(&mut self, through: Index) {
+        if !self.build.busy && through <= self.apply.applied.last.index {
+            self.request_snapshot();
+        }
+    }
+
+    /// Acts on the core's demand for a snapshot, and forgets one that the log has passed. The state machine
+    /// removes its file.
+    pub(super) fn pump_snapshot_demand(&mut self) {
+        let (is_wanted, base) = (self.core.take_snapshot_demand(), self.core.first().prev());
+        if !self.snapshots_on_demand() || self.snapshot_index() >= base {
+            return;
+        }
+        self.newest_snapshot = None;
+        self.build.unreadable = false;
+        if is_wanted {
+            self.supply_snapshot(base);
+        }
+    }
+
+    /// The index through which the state is durable without the log.
+    pub(super) fn covered_index(&self) -> Index {
+        match self.snapshots_on_demand() {
+            true => self.apply.applied.durable.index,
+            false => self.snapshot_index(),
+        }
+    }
+
+    /// The end of a snapshot that is being written on demand, or that has yet to be offered.
+    pub(super) fn awaited_snapshot(&self) -> Option<Index> {
+        let is_awaited = self.build.busy || self.now < self.build.offered_by;
+        (is_awaited && self.snapshots_on_demand()).then_some(self.build.pinned)
+    }
+
     pub(super) fn snapshot_index(&self) -> Index {
         self.newest_snapshot.as_ref().map_or(Index(0), |meta| meta.last.index)
     }
@@ -86,18 +135,23 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.apply.applied.last.index.0.saturating_sub(self.snapshot_index().0)
     }
 
-    /// True if enough was applied since the newest snapshot, or if that snapshot is unreadable and
-    /// its replacement would not be older. A snapshot that was corrupt at startup is replaced too,
-    /// because peers may need the compacted entries.
+    /// True if a snapshot was requested, if the newest one is unreadable and its replacement would not
+    /// be older, or if a standing snapshot is outdated.
     fn snapshot_wanted(&self) -> bool {
-        let base = self.core.first().prev().max(M::replay_floor(&self.view));
-        self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
-            && !self.state_outweighs_log()
-            || self.log_needs_snapshot()
-            || self.build.is_requested
+        self.build.is_requested
             || self.apply.plan.is_some_and(|plan| plan.wants_snapshot)
                 && self.entries_since_snapshot() > 0
             || self.build.unreadable && self.apply.applied.last.index >= self.snapshot_index()
+            || !self.snapshots_on_demand() && self.standing_snapshot_is_outdated()
+    }
+
+    /// True if enough was applied since the newest snapshot, or if none reaches the log. It may have been
+    /// corrupt at startup, or the replica may have had snapshots on demand.
+    fn standing_snapshot_is_outdated(&self) -> bool {
+        let base = self.core.first().prev().max(M::replay_floor(&self.view));
+        self.entries_since_snapshot() >= self.config.snapshot_entries.max(1)
+            && !self.state_outweighs_log()
+            || self.log_needs_release()
             || self.snapshot_index() < base
                 && base <= self.apply.applied.last.index
                 && self.fenced.is_none()
@@ -107,13 +161,19 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// only entries that are durable in the local log.
     pub(super) fn snapshot_due(&self) -> bool {
         !self.build.busy
-            && !self.is_disputed()
+            && !self.dispute_prevents_snapshot()
             && self.now >= self.build.not_before
             && (self.now >= self.build.cooldown_until || self.snapshot_overdue())
             && matches!(self.install, Install::Idle)
             && !self.is_receiving()
             && self.snapshot_wanted()
             && self.core.durable().index >= self.apply.applied.last.index
+    }
+
+    /// A snapshot of a disputed state would replace the one that may still be right. One on demand replaces none, and
+    /// its peer may be the voter that the dispute waits for.
+    fn dispute_prevents_snapshot(&self) -> bool {
+        self.is_disputed() && !(self.snapshots_on_demand() && self.build.is_requested)
     }
 
     /// Returns how far to apply. A snapshot can start only while the log holds all applied entries durably, so one that
@@ -125,10 +185,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if !M::applies_in_memory(&self.view) {
             return commit.min(self.core.durable_last().index);
         }
-        let can_start =
-            !self.build.busy && self.now >= self.build.not_before && !self.is_disputed();
-        let is_required =
-            || self.log_needs_snapshot() || self.log_index_is_full() && self.snapshot_wanted();
+        let can_start = !self.build.busy
+            && self.now >= self.build.not_before
+            && !self.dispute_prevents_snapshot();
+        let is_urgent = || self.log_index_is_full() || self.snapshots_on_demand();
+        let is_required = || self.log_needs_release() || is_urgent() && self.snapshot_wanted();
         match can_start && is_required() || self.apply.planned_checkpoint().is_some() {
             true => commit.min(self.core.durable_last().index),
             false => commit,
@@ -140,7 +201,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let weight = self.newest_snapshot.as_ref().map_or(0, |meta| self.staggered(meta.bytes));
         self.entries_since_snapshot() >= self.config.snapshot_entries.max(1).saturating_mul(factor)
             && (self.build.applied_weight >= weight || self.log_index_is_full())
-            || self.log_needs_snapshot()
+            || self.log_needs_release()
     }
 
     /// Reduces a threshold by this member's [stagger](Self::stagger).
@@ -167,6 +228,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             self.build.busy = false;
             return self.mark(Mark::PinWithoutImage);
         };
+        self.build.pinned = meta.last.index;
         // Compaction also requires a checkpoint, so take one along with the snapshot.
         self.apply.checkpoint_wanted = true;
         let snapshots = self.snapshots.clone();
@@ -188,7 +250,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.observe(Event::SnapshotTaken { last: meta.last, bytes: meta.bytes });
                 self.record_snapshot(&meta);
                 self.retention.snapshot_growth = self.build.pinned_growth;
+                self.build.offered_by = self.now + self.config.core.election_max;
                 self.feed(Input::Snapshotted { meta });
+                self.resume_repair_requests();
             }
             SideDone::Failed(fault) => self.on_snapshot_failed(&fault),
             _ => {
@@ -200,7 +264,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     pub(super) fn on_snapshot_failed(&mut self, fault: &StoreFault) {
         self.build.busy = false;
-        let has_loan = matches!(fault, StoreFault::Full { .. }) && self.request_loan();
+        let frees_log = !self.snapshots_on_demand();
+        let has_loan = matches!(fault, StoreFault::Full { .. }) && frees_log && self.request_loan();
         self.build.not_before = if has_loan { self.now } else { self.now + RETRY_AFTER };
         // The store's pending changes rely on its reserve.
         self.apply.checkpoint_wanted |= has_loan;
@@ -239,27 +304,37 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// of:
     ///
     /// - the store's durable index;
-    /// - the newest verified snapshot, less `kept_entries`;
+    /// - the [covered index](Self::covered_index), less `kept_entries`;
+    /// - with snapshots on demand, what [followers have yet to receive](Self::needed_by_followers);
     /// - any snapshot in transfer or just sent, because its receiver will need the entries after it.
     ///
-    /// The log's size limit overrides `kept_entries` and the transfers, which only save work.
+    /// The log's size limit overrides all but the first, which only save work.
     /// Nothing is compacted while states are disputed, because a diverged replica may need the log
     /// to rebuild.
     pub(super) fn pump_compaction(&mut self) {
         if self.is_disputed() {
             return;
         }
-        let Some(newest) = &self.newest_snapshot else { return };
-        let tail = Index(newest.last.index.0.saturating_sub(self.config.kept_entries));
+        let covered = self.covered_index();
+        if covered == Index(0) {
+            return;
+        }
+        let tail = Index(covered.0.saturating_sub(self.config.kept_entries));
         let shipped = self.shipped.values().map(|(index, _)| *index);
-        let shipping = self.shipping.values().map(|s| s.meta.last.index).chain(shipped).min();
-        let bound = [Some(tail), Some(self.apply.applied.durable.index), shipping];
-        let Some(through) = bound.into_iter().flatten().min() else { return };
+        let shipping = self.shipping.values().map(|s| s.meta.last.index).chain(shipped);
+        let bounds = shipping.chain(self.awaited_snapshot());
+        let mut through = bounds.fold(tail.min(self.apply.applied.durable.index), Index::min);
+        if through > self.build.compacted_by_count && self.snapshots_on_demand() {
+            through = self.needed_by_followers().map_or(through, |index| index.min(through));
+        }
         if through >= self.core.first() && through > self.build.compacted_by_count {
             self.build.compacted_by_count = through;
             self.log.compact(through);
         }
-        let through = self.excess_through(newest.last.index).min(self.apply.applied.durable.index);
+        let through = self.excess_through(covered).min(self.apply.applied.durable.index);
+        // A snapshot that the log has passed cannot be offered. Only a full disk justifies that.
+        let awaited = self.awaited_snapshot().filter(|_| !self.must_reuse_segments());
+        let through = awaited.map_or(through, |index| index.min(through));
         if through > self.build.compacted_by_size {
             self.build.compacted_by_size = through;
             self.log.compact(through);

@@ -31,7 +31,7 @@ pub use check::{Checker, check};
 pub use footprint::Footprint;
 pub use last::{LastState, last_state, last_state_of};
 #[doc(hidden)]
-pub use redundant::RedundantFiles;
+pub use redundant::{OnlyCopy, RedundantFiles, write_snapshot};
 pub use rows::{Changed, Row, Rows, compare};
 
 use holdfast_consensus::fault::{LogFault, StoreFault};

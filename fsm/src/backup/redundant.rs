@@ -2,8 +2,11 @@
 //!
 //! Invariant: a file with any part of the state is listed only if the directory has opened without it, and its snapshot
 //! and log have been read in full. What remains is still a member's directory, which rebuilds its store when it starts.
+//!
+//! A member without a standing snapshot gets one first, because its store takes several times the space.
 
 use crate::complete_copy::has_complete_copy;
+use crate::image::Image;
 use crate::metastore::RESTORE_PREFIX;
 use crate::startup::decision::{Plan, decide};
 use crate::startup::{Directory, Partitions};
@@ -13,13 +16,15 @@ use crate::storage::corruption_marker::DISTRUST_FILE;
 use crate::storage::space::SPOOL_PREFIX;
 use crate::storage::summary::SUMMARY_FILE;
 use crate::store::{NEW_FILE, STORE_FILE, is_numbered_store};
-use crate::store::{STORE_DIR, StoreOptions};
-use holdfast_consensus::traits::LogStore;
+use crate::store::{STORE_DIR, Store, StoreOptions};
+use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{Index, MemberId};
 use holdfast_log::disk::Disk;
 use holdfast_log::disk::tree;
-use holdfast_log::{HomeOptions, IdentityState, LogOptions, Overlay, inspect};
+use holdfast_log::{HomeOptions, IdentityState, LogOptions, Overlay, SnapshotFiles, inspect};
 use std::io;
+use std::sync::Arc;
 
 /// Paths in the directory of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +34,25 @@ pub struct RedundantFiles {
     pub reserves: Vec<String>,
     /// The store, and the other files in its folder.
     pub store: Vec<String>,
+    /// Set if the store is the only copy of the state, and it verifies.
+    pub only_copy: Option<OnlyCopy>,
+}
+
+/// A store that becomes redundant once [`write_snapshot`] has run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct OnlyCopy {
+    /// The size of that snapshot.
+    pub snapshot_bytes: u64,
+    /// The files that are redundant then.
+    pub files: Vec<String>,
+}
+
+/// The copy of its state that a member would start from.
+enum Verified {
+    Snapshot,
+    /// A snapshot of it would have this size.
+    Store(u64),
 }
 
 fn paths(disk: &impl Disk, folder: &str) -> io::Result<Vec<String>> {
@@ -56,13 +80,49 @@ impl RedundantFiles {
         older.append(&mut snapshots);
         older.extend(paths(&preview, "log")?.into_iter().filter(|it| it.starts_with("log/spare-")));
         older.iter().try_for_each(|path| preview.unlink(path))?;
-        if !verifies(preview, group) {
-            return Ok(Self { reserves, store: Vec::new() });
-        }
+        let Some(verified) = verify(preview, group) else {
+            return Ok(Self { reserves, ..Self::default() });
+        };
         reserves.append(&mut older);
         reserves.extend(leftovers);
-        Ok(Self { reserves, store })
+        Ok(match verified {
+            Verified::Snapshot => Self { reserves, store, only_copy: None },
+            Verified::Store(snapshot_bytes) => {
+                let only_copy = Some(OnlyCopy { snapshot_bytes, files: store });
+                Self { reserves, store: Vec::new(), only_copy }
+            }
+        })
     }
+}
+
+/// Publishes a snapshot of the store of a locked directory. Call it only for an [`OnlyCopy`].
+///
+/// # Errors
+/// The store cannot be read, or the snapshot cannot be written.
+#[doc(hidden)]
+pub fn write_snapshot<D: Disk>(disk: &D, group: u64) -> Result<(), StoreFault> {
+    let mut image = image_of(disk, group)?;
+    let snapshots = SnapshotFiles::of_stopped_member(disk.clone()).map_err(StoreFault::Log)?;
+    let mut file = snapshots.create(&image.reader().header.label())?;
+    // An interrupted attempt is resumed, because the same store gives the same chunks.
+    let mut offset = 0;
+    while let Some(chunk) = image.next_chunk()? {
+        if offset >= file.offset() {
+            file.put_chunk(offset, &chunk)?;
+        }
+        offset += chunk.len() as u64;
+    }
+    snapshots.publish(file).map(drop)
+}
+
+/// Reads the store without changing it. The image ends with an error unless its rows match their digest.
+fn image_of(disk: &impl Disk, group: u64) -> Result<Image, StoreFault> {
+    let identity = inspect::identity(disk).map_err(StoreFault::Log)?;
+    let identity =
+        identity.ok_or_else(|| StoreFault::Untrusted("it has no identity".to_owned()))?;
+    let options = StoreOptions { group, ..StoreOptions::small(identity.cluster, identity.epoch) };
+    let (store, _) = Store::open_read_only(disk, STORE_FILE, &options)?;
+    Ok(Image::new(Arc::new(store)))
 }
 
 fn is_store_file(path: &str) -> bool {
@@ -77,21 +137,35 @@ fn is_leftover(path: &str) -> bool {
     path == NEW_FILE || is_numbered_store(name, RESTORE_PREFIX) || name.starts_with(SPOOL_PREFIX)
 }
 
-/// True if the member would start, and its snapshot and log have everything that its store has.
-fn verifies(preview: impl Disk, group: u64) -> bool {
-    let Ok(Some(identity)) = inspect::identity(&preview) else { return false };
-    if identity.state != IdentityState::Formed {
-        return false;
-    }
+/// Returns a copy that reaches the end of the log, if the member would start.
+fn verify(preview: impl Disk, group: u64) -> Option<Verified> {
+    let identity =
+        inspect::identity(&preview).ok()?.filter(|it| it.state == IdentityState::Formed)?;
     // Opening the log prepares spare segments in the preview.
     let log = LogOptions { segment_bytes: LogOptions::SEGMENT_MIN };
     let options = HomeOptions { name: identity.name, fresh_member: MemberId(1), log };
+    let disk = preview.clone();
     let opened =
-        Directory::open_group(preview, group, &options, StoreOptions::small, Partitions::Elsewhere);
-    let Ok(mut directory) = opened else { return false };
+        Directory::open_group(disk, group, &options, StoreOptions::small, Partitions::Elsewhere);
+    let mut directory = opened.ok()?;
     let recovered = directory.log().recovered();
-    let log_matches_store =
-        !matches!(decide(&recovered, directory.store()), Plan::Look { .. } | Plan::Refuse(_));
+    let plan = decide(&recovered, directory.store());
     let log = directory.log();
-    log_matches_store && has_complete_copy(&log.reader(), &log.snapshots(), Index(0))
+    let is_complete_after = |applied| has_complete_copy(&log.reader(), &log.snapshots(), applied);
+    // A corrupt snapshot is evidence, so only a member that had none gets a new one.
+    let has_no_snapshot = recovered.snapshot.is_none_or(|it| it.last.index < recovered.base.index)
+        && log.snapshots().skipped().is_ok_and(|skipped| skipped.is_empty());
+    match plan {
+        Plan::Look { .. } | Plan::Refuse(_) => None,
+        _ if is_complete_after(Index(0)) => Some(Verified::Snapshot),
+        Plan::Replay { from } if has_no_snapshot && is_complete_after(from.prev()) => {
+            snapshot_bytes(&preview, group).ok().map(Verified::Store)
+        }
+        _ => None,
+    }
+}
+
+fn snapshot_bytes(disk: &impl Disk, group: u64) -> Result<u64, StoreFault> {
+    let mut image = image_of(disk, group)?;
+    std::iter::from_fn(|| image.next_chunk().transpose()).map(|chunk| Ok(chunk?.len() as u64)).sum()
 }

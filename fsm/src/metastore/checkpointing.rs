@@ -173,7 +173,7 @@ impl<D: Disk> Metastore<D> {
         self.checkpointing.in_progress = None;
         if let Some(store) = self.checkpointing.store.take() {
             store.abandon();
-            self.must_recreate |= store.gate().sync_failed();
+            self.sync_failed |= store.gate().sync_failed();
         }
     }
 }

@@ -206,7 +206,7 @@ impl<D: Disk> Metastore<D> {
         let (file, before) = open_existing(&self.disk, STORE_FILE, Mode::Write)?;
         let mut file = File::open(file, self.options.cache_bytes, None, None)?;
         let compacted = file.compact();
-        self.must_recreate |= file.io.gate.sync_failed();
+        self.sync_failed |= file.io.gate.sync_failed();
         compacted?;
         let after = file.io.gate.len();
         // Only an attempt that has returned nothing delays the next one.

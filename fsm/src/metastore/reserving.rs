@@ -21,6 +21,12 @@ impl<D: Disk> Metastore<D> {
         self.configure_space(|space| space.budget = budget);
     }
 
+    /// Lets checkpoints release the log while the group has enough voters. A corrupt store then needs a peer.
+    #[doc(hidden)]
+    pub fn allow_snapshots_on_demand(&mut self) {
+        self.configure_space(|space| space.may_omit_snapshots = true);
+    }
+
     /// Includes the log and its snapshots in the store's budget and reserve.
     pub(crate) fn attach_log(&mut self, log: &Log<D>) {
         self.log = Some((log.reader(), log.snapshots()));
@@ -78,6 +84,7 @@ impl<D: Disk> Metastore<D> {
             space.invalidate();
         }
         space.applied = self.header.last.index;
+        space.choose_snapshots(&self.header.membership);
         space.update(store, sizes, borrowed)?;
         let (status, is_compacting) = (space.status, self.review_compaction(store)?);
         self.slot.publish_space(status, is_compacting);

@@ -105,8 +105,8 @@ pub enum Refused {
     /// The store is corrupt, and nothing is here to rebuild it from.
     #[error(
         "{why}; the log starts at {first} and no snapshot covers the earlier entries, so the \
-         store cannot be rebuilt locally. The store was not changed. Put the newest snapshot \
-         file back. {}",
+         store cannot be rebuilt locally. The store was not changed. Use another member's \
+         directory or a backup, or put the newest snapshot file back if there was one. {}",
         REPLACEMENT
     )]
     Unrepairable {

@@ -1,7 +1,8 @@
 //! Keeps one group within its [shares](super::budget), and holds the space that its maintenance needs.
 //!
 //! The *reserve* is the ballast for a checkpoint and the space for two snapshots. A group that cannot hold it, or whose
-//! disk is full, is *low*. It still applies entries, but its clients must not add data.
+//! disk is full, is *low*. It still applies entries, but its clients must not add data. With snapshots on demand, a
+//! group holds more than the smallest ballast only while free space is short.
 
 mod spool;
 
@@ -11,9 +12,9 @@ use super::ballast::Ballast;
 use super::budget::{DiskBudget, DiskUsage, Shares, Sizes, scaled, snapshot_bytes};
 use super::budget::{HALF_EMPTY_FACTOR, SHORT_HISTORY_BYTES};
 use super::{Density, Engine, Meta, disk_fault};
-use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogReader, SnapshotStore};
+use holdfast_consensus::{Index, MemberId, Membership};
 use holdfast_log::disk::{Disk, is_full};
 use holdfast_log::{Reader, SnapshotFiles};
 use std::io;
@@ -27,6 +28,8 @@ const BALLAST_DIVISOR: u64 = 96;
 /// With this many times the state free, the space of a snapshot is held only for a short history. If another program
 /// fills the volume at once, the cluster trims the rest. If it does so gradually, there is time to reserve more.
 const AMPLE_FACTOR: u64 = 4;
+/// With this many voters, a majority keeps running while a member gets its state from a peer.
+const ON_DEMAND_VOTERS_MIN: usize = 3;
 /// A measurement may fail for this long, for example for lack of file descriptors. The group is then low.
 const UNMEASURED_SECONDS_MAX: u64 = 30;
 /// A group is at rest after this many quiet seconds, plus one for each [`REST_BYTES`] of its state.
@@ -40,6 +43,7 @@ pub(crate) struct Status {
     pub(crate) log_share: u64,
     pub(crate) log_target: u64,
     pub(crate) wants_snapshot: bool,
+    pub(crate) snapshots_on_demand: bool,
     pub(crate) needs_density: bool,
     /// The free space within the budget.
     pub(crate) room: u64,
@@ -66,6 +70,8 @@ pub(crate) struct Space<D: Disk> {
     pub(crate) status: Status,
     /// The last entry that a snapshot could cover.
     pub(crate) applied: Index,
+    /// The node has no setting that asks for standing snapshots.
+    pub(crate) may_omit_snapshots: bool,
     sizes: Sizes,
     shares: Shares,
     /// The next measurement includes the whole volume.
@@ -122,6 +128,7 @@ impl<D: Disk> Space<D> {
             low,
             status,
             applied: Index(0),
+            may_omit_snapshots: false,
             sizes,
             shares,
             needs_survey: true,
@@ -133,6 +140,15 @@ impl<D: Disk> Space<D> {
             unit,
             compact_bytes,
         }
+    }
+
+    /// The one decision between standing snapshots and snapshots on demand, from the applied configuration.
+    pub(crate) fn choose_snapshots(&mut self, membership: &Membership) {
+        let Membership { voters, outgoing, .. } = membership;
+        let is_large = |voters: &[MemberId]| voters.len() >= ON_DEMAND_VOTERS_MIN;
+        self.status.snapshots_on_demand = self.may_omit_snapshots
+            && is_large(voters)
+            && (outgoing.is_empty() || is_large(outgoing));
     }
 
     fn snapshots(&self) -> Option<&SnapshotFiles<D>> {
@@ -298,6 +314,11 @@ impl<D: Disk> Space<D> {
     }
 
     fn measure<M: Meta>(&mut self, store: &Engine<M>, borrowed: Borrowed) -> io::Result<()> {
+        if let Some((log, snapshots)) =
+            self.log.as_ref().filter(|_| self.status.snapshots_on_demand)
+        {
+            snapshots.retire_passed(log)?;
+        }
         let (ballast, log) = self.count(borrowed.copy)?;
         let Sizes { state, pages, file, used, .. } = self.sizes;
         let exports = self.budget.exports.load(Ordering::Relaxed);
@@ -338,6 +359,7 @@ impl<D: Disk> Space<D> {
             log_share: self.shares.log,
             log_target: if self.is_at_rest() { resting_log } else { u64::MAX },
             wants_snapshot: self.should_shrink() && newest > state / 8 * 9 + self.unit / 4,
+            snapshots_on_demand: self.status.snapshots_on_demand,
             needs_density: self.shares.needs_density,
             room,
             spare,
@@ -354,10 +376,11 @@ impl<D: Disk> Space<D> {
     fn limit_log(&mut self, log: u64, lent: u64) -> bool {
         let (Status { room, spare, .. }, segment) = (self.status, self.budget.segment_bytes);
         let limit = 2 * (self.shares.log + segment);
-        let can_snapshot = room + spare + lent >= self.sizes.state;
+        let needed = if self.status.snapshots_on_demand { 0 } else { self.sizes.state };
+        let can_snapshot = room + spare + lent >= needed;
         let is_limited = can_snapshot && !self.waits_for_commit();
         self.log.iter().for_each(|(log, _)| log.limit_growth(is_limited.then_some(limit)));
-        let lacks_spare = room + spare < self.sizes.state;
+        let lacks_spare = room + spare < needed;
         self.cornered_log =
             (lacks_spare && room < segment).then(|| self.cornered_log.unwrap_or(log));
         lacks_spare && log > self.cornered_log.unwrap_or(limit).min(limit)
@@ -376,7 +399,10 @@ impl<D: Disk> Space<D> {
     fn refill(&self, ballast: u64, cost: u64, room: &mut u64) -> io::Result<()> {
         let least = self.ballast_min();
         let Sizes { state, live, file, .. } = self.sizes;
+        let is_ample = *room + self.status.spare >= AMPLE_FACTOR * state;
+        let holds_least = is_ample && self.status.snapshots_on_demand;
         let most = (state / 2 * 7).min(self.shares.store).saturating_sub(file);
+        let most = if holds_least { 0 } else { most };
         let wanted = cost.next_multiple_of(least.max(1)).min(most).max(least);
         let exceeds_share = ballast > most.max(least) + least / 4;
         if exceeds_share || self.quiet_seconds > 0 && ballast > 2 * wanted {
@@ -389,11 +415,11 @@ impl<D: Disk> Space<D> {
             *room += self.status.spare;
         }
         let required = if ballast < least { self.ballast.grow(least, room) } else { Ok(()) };
-        let is_ample = *room + self.status.spare >= AMPLE_FACTOR * state;
         let reserved = if is_ample { state.min(live + SHORT_HISTORY_BYTES) } else { state };
         // The size advances in steps, so that most calls allocate nothing.
         let snapshot =
             (snapshot_bytes(reserved) + 1).next_multiple_of(least.next_power_of_two().div_ceil(4));
+        let snapshot = if holds_least { 0 } else { snapshot };
         let spare = self
             .snapshots()
             .map_or(Ok(()), |files| files.reserve_space_leaving(snapshot, room, withheld));
@@ -417,7 +443,7 @@ mod tests {
     use super::*;
     use holdfast_consensus::io::Persist;
     use holdfast_consensus::traits::LogStore;
-    use holdfast_consensus::{Body, Entries, Entry, HardState, LogId, MemberId, Seq, Term};
+    use holdfast_consensus::{Body, Entries, Entry, HardState, LogId, Seq, Term};
     use holdfast_log::{Log, LogOptions, MemDisk, Owner};
 
     const SEGMENT_BYTES: u64 = 64 << 10;

@@ -64,6 +64,8 @@ impl View {
             }),
             checkpoint_bytes: store.map_or(0, |it| it.backlog().cost.min(2 * status.usage.state)),
             wants_snapshot: status.wants_snapshot,
+            snapshots_on_demand: status.snapshots_on_demand,
+            state_bytes: status.usage.state,
             wants_pause: store.is_some_and(|it| !it.is_blocked() && it.pacer.wants_pause()),
         })
     }

@@ -8,6 +8,7 @@ use crate::store::Store;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_partitions::metadata::Trust;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The result of one step of a [`DigestWalk`].
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub struct DigestWalk {
     view: View,
     reader: Arc<Reader>,
     /// Keeps the store open; it is sealed, not dropped, when it is replaced.
-    _store: Arc<Store>,
+    store: Arc<Store>,
     generation: u64,
     /// The last key that was scanned.
     cursor: Vec<u8>,
@@ -78,7 +79,11 @@ impl DigestWalk {
             self.cursor = last.unwrap_or_default();
             return Ok(false);
         }
-        self.tally.check(&self.reader.header).map(|()| true)
+        self.tally.check(&self.reader.header)?;
+        if self.view.space_status().is_some_and(|it| it.snapshots_on_demand && it.needs_density) {
+            self.store.measure_density(&self.reader.base)?;
+        }
+        Ok(true)
     }
 }
 
@@ -103,16 +108,28 @@ impl View {
     /// [`ReadError`].
     pub fn walk(&self) -> Result<DigestWalk, ReadError> {
         let (generation, _, store, _) = self.open_store()?;
+        self.slot.unscanned_bytes.store(0, Ordering::Relaxed);
         let unscanned = store.read().header.counts.total();
         Ok(DigestWalk {
             view: self.clone(),
             reader: store.read(),
             pace: store.pacer.begin_scan(unscanned),
-            _store: store,
+            store,
             generation,
             cursor: Vec::new(),
             tally: Tally::default(),
             unscanned,
+        })
+    }
+
+    /// True if a standing snapshot would have read the whole store again by now, but the store has none. A scan then
+    /// finds corruption, and measures the pages, in its place.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_scan_due(&self) -> bool {
+        let unscanned = self.slot.unscanned_bytes.load(Ordering::Relaxed);
+        self.space_status().is_some_and(|it| {
+            it.snapshots_on_demand && unscanned > it.usage.state.min(it.log_share)
         })
     }
 

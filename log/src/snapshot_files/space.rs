@@ -3,12 +3,14 @@
 //! The next snapshot overwrites the older one, or a preallocated *spare* while there is none. It
 //! therefore needs no free space, and the log can be compacted on a disk that stays full.
 //!
-//! Invariant: neither the newest snapshot nor an open file is overwritten or removed here. A spare
-//! is never resumed, because the chunks of its earlier content would verify.
+//! Invariant: neither an open file nor the newest snapshot that reaches the log is overwritten or
+//! removed here. A spare is never resumed, because the chunks of its earlier content would verify.
 
-use super::{DIR, KEPT, SnapshotFiles, published_path};
+use super::{DIR, KEPT, SnapshotFiles, index_in, published_path};
 use crate::disk::{Disk, DiskFile, Mode, grow_within, is_full, shrink_to};
-use holdfast_consensus::traits::SnapshotStore;
+use holdfast_consensus::Index;
+use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::traits::{LogReader, SnapshotStore};
 use std::io;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 
@@ -121,6 +123,26 @@ impl<D: Disk> SnapshotFiles<D> {
     #[doc(hidden)]
     pub fn release_space(&self) -> io::Result<()> {
         self.release_idle(&self.space())
+    }
+
+    /// Turns the snapshots that `log` has passed into spares, even corrupt ones. They can no longer rebuild a
+    /// state, so the caller must have it in a durable store.
+    #[doc(hidden)]
+    pub fn retire_passed(&self, log: &impl LogReader) -> io::Result<()> {
+        let is_passed = |last: u64| {
+            let next = Index(last).next();
+            matches!(log.read(next, next, 0), Err(LogFault::Compacted { .. }))
+        };
+        let space = self.space();
+        for name in self.disk.list(DIR)? {
+            let path = format!("{DIR}/{name}");
+            let is_idle =
+                [".snap", ".partial"].iter().any(|it| name.ends_with(it)) && !space.is_open(&path);
+            if is_idle && index_in(&name).is_some_and(is_passed) {
+                self.recycle(&path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Holds the space for two snapshots of this size, and deducts what that takes from `room`.

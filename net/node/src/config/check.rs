@@ -197,7 +197,8 @@ impl Checked {
             heartbeat_ms: Some(timing.heartbeat_ms),
             election_min_ms: Some(timing.election_min_ms),
             election_max_ms: Some(timing.election_max_ms),
-            snapshot_entries: Some(config.snapshot_entries),
+            // Setting the default count would also ask for standing snapshots.
+            snapshot_entries: self.given.snapshot_entries,
             kept_entries: Some(config.kept_entries),
             segment_bytes: Some(config.segment_bytes),
             scrub_mib_per_s: Some(config.scrub_mib_per_s),

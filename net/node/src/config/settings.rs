@@ -57,12 +57,12 @@ pub struct Settings {
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_ELECTION_MAX_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub election_max_ms: Option<u64>,
-    /// Take a snapshot after this many entries, or earlier if the log grows large [default: 8192, or more for a
-    /// large state]
+    /// Take a snapshot after this many entries, or earlier if the log grows large [default: with three or more
+    /// voters only for a peer; otherwise 8192, or more for a large state]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SNAPSHOT_ENTRIES"))]
     pub snapshot_entries: Option<u64>,
-    /// Entries before the latest snapshot that the log keeps for lagging followers and watches [default:
-    /// snapshot_entries, limited by their size]
+    /// Entries before the latest snapshot or checkpoint that the log keeps for lagging followers and watches
+    /// [default: snapshot_entries, limited by their size]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_KEPT_ENTRIES"))]
     pub kept_entries: Option<u64>,
     /// Size of a log segment in bytes, a multiple of 4096 from 65536 to 1073741824 [default: 16777216]

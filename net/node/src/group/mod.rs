@@ -34,6 +34,7 @@ pub(crate) async fn open_store(
     group: u64,
 ) -> Result<Group<RealStore>, GroupError> {
     let (metrics, budget) = (Arc::clone(node.metrics()), Arc::clone(&node.disk_budget));
+    let policy = node.host.settings.snapshot_policy;
     // Streams are written in key order, so they gain nothing from a large cache or overlay.
     let cache_bytes = MemoryShares::of(node.memory_budget.min(MemoryShares::LARGE_BUDGET)).unit;
     let open = move |disk, options: &_| {
@@ -45,7 +46,7 @@ pub(crate) async fn open_store(
         tracing::info!(group, "group {group}: {}", plan_text(&plan));
         report_corruption(&plan, &log, &metrics);
         store.share_disk(budget);
-        prepare_store(&mut store, group, &metrics)
+        prepare_store(&mut store, group, &metrics, policy)
             .map_err(|e| format!("cannot start a thread: {e}"))?;
         Ok::<_, String>((lock, log, store))
     };

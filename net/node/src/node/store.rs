@@ -3,6 +3,7 @@
 use super::{RealLog, RealStore};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::{REPLACEMENT, StopReason};
+use holdfast_consensus::replica::SnapshotPolicy;
 use holdfast_consensus::traits::LogStore;
 use holdfast_env::{self as env, Lane};
 use holdfast_fsm::start::Plan;
@@ -36,7 +37,11 @@ pub(crate) fn prepare_store(
     store: &mut RealStore,
     group: u64,
     metrics: &Arc<Metrics>,
+    policy: SnapshotPolicy,
 ) -> io::Result<()> {
+    if !policy.fixed_snapshot_entries {
+        store.allow_snapshots_on_demand();
+    }
     let (lane, meter) = (Lane::dedicated("holdfast-store", 1)?, Arc::clone(metrics));
     store.write_behind(move |due: Writeback| {
         let meter = Arc::clone(&meter);

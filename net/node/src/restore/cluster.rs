@@ -46,7 +46,7 @@ pub fn restore_member(
     let occupant = Occupant::of_own_directory(&disk)?;
     check_owner(&disk, occupant, name)?;
     let redundant = (occupant == Occupant::Member).then(|| redundant_files(&disk));
-    let room = Room::of(&disk, redundant.as_deref()).map_err(failed)?;
+    let room = Room::of(&disk, redundant.as_ref()).map_err(failed)?;
     if let missing @ 1.. = room.missing(footprint, &contents) {
         return Err(lacks_space(&disk, missing, "move the data directory to a larger disk"));
     }

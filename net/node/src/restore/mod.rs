@@ -81,7 +81,7 @@ impl From<HostError> for RestoreError {
 }
 
 /// Moves the Raft state of every group of a stopped node into a numbered folder. Partition records stay in place.
-/// Of a group whose snapshot and log verify, only those are kept.
+/// Of a group whose state verifies, only a snapshot and the log are kept.
 /// Returns the name of the folder, or `None` if there was no state. After an interruption, call it again.
 pub fn set_aside(dir: &Path) -> Result<Option<String>, RestoreError> {
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
@@ -89,7 +89,7 @@ pub fn set_aside(dir: &Path) -> Result<Option<String>, RestoreError> {
 }
 
 /// The files of a locked directory that need not be set aside.
-fn redundant_files(disk: &RealDisk) -> Vec<String> {
+fn redundant_files(disk: &RealDisk) -> Redundant {
     let find = || match exists(disk, IDENTITY)? {
         true => Redundant::of(disk, group_numbers(disk)?),
         false => Ok(Redundant::default()),
@@ -97,15 +97,16 @@ fn redundant_files(disk: &RealDisk) -> Vec<String> {
     let found = find().inspect_err(|why| {
         tracing::warn!("every file is set aside, because none was verified: {why}")
     });
-    let Redundant { reserves, stores } = found.unwrap_or_default();
-    [reserves, stores].concat()
+    found.unwrap_or_default()
 }
 
 fn set_aside_without(
     disk: &RealDisk,
-    redundant: &[String],
+    redundant: &Redundant,
 ) -> Result<Option<String>, RestoreError> {
-    remove_files(disk, redundant).map_err(|error| recover::undone(disk.root(), &error))?;
+    remove_files(disk, &redundant.reserves)
+        .and_then(|()| redundant.remove_stores(disk))
+        .map_err(|error| recover::undone(disk.root(), &error))?;
     Ok(files::set_aside(disk)?)
 }
 

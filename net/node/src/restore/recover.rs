@@ -287,11 +287,11 @@ fn save_state(
     });
     write_image(disk, [PARTIAL_IMAGE, IMAGE], parts, |e| undone(dir, &e))?;
     drop(states);
-    remove_files(disk, &redundant.stores).map_err(|e| undone(dir, &e))?;
+    redundant.remove_stores(disk).map_err(|e| undone(dir, &e))?;
     Ok(record)
 }
 
-/// Fails unless the image fits beside the old stores, and the new member beside the files that are set aside.
+/// Fails unless the image and any new snapshots fit beside the old stores, and the new member beside the files that are set aside.
 fn require_space(
     disk: &RealDisk,
     states: &[State],
@@ -309,13 +309,14 @@ fn require_space(
         replaced.extend(exists(disk, name).map_err(failed)?.then(|| name.to_owned()));
     }
     let for_image = available + size_of_files(disk, &replaced).map_err(failed)?;
-    let stores = size_of_files(disk, &redundant.stores).map_err(failed)?;
+    let stores = redundant.freed_by_stores(disk).map_err(failed)?;
     let reserves = size_of_files(disk, &redundant.reserves).map_err(failed)?;
     let for_member = for_image + stores;
     let set_aside = DiskSurvey::of(disk).map_err(failed)?.own.saturating_sub(stores + reserves);
     let missing =
         needed_to_run(footprint, states.len() as u64, set_aside).saturating_sub(for_member);
-    match missing.max(footprint.image_bytes().saturating_sub(for_image)) {
+    let beside_stores = footprint.image_bytes() + redundant.snapshot_bytes();
+    match missing.max(beside_stores.saturating_sub(for_image)) {
         0 => Ok(()),
         missing => {
             let elsewhere =

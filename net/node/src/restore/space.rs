@@ -1,12 +1,14 @@
 //! Makes room for a restore or a recovery, and checks that it fits.
 
 use super::RestoreError;
+use holdfast_consensus::fault::StoreFault;
 use holdfast_env as env;
 use holdfast_fsm::DiskSurvey;
-use holdfast_fsm::backup::{Contents, Footprint, RedundantFiles};
+use holdfast_fsm::backup::{Contents, Footprint, OnlyCopy, RedundantFiles, write_snapshot};
 use holdfast_host::restore::files::preview;
 use holdfast_log::home::group_dir;
 use holdfast_log::{Disk, DiskFile, LogOptions, Mode, RealDisk};
+use std::collections::BTreeMap;
 use std::io;
 
 /// A new log has an active segment and two spares.
@@ -20,7 +22,13 @@ const FREE_DIVISOR: u64 = 32;
 #[derive(Default)]
 pub(super) struct Redundant {
     pub(super) reserves: Vec<String>,
-    pub(super) stores: Vec<String>,
+    stores: Vec<String>,
+    /// The groups whose store is redundant once they have a snapshot, which fits.
+    only_copies: BTreeMap<u64, OnlyCopy>,
+}
+
+fn prefix_of(group: u64) -> String {
+    if group == 0 { String::new() } else { group_dir(group) + "/" }
 }
 
 impl Redundant {
@@ -28,16 +36,58 @@ impl Redundant {
     pub(super) fn of(disk: &RealDisk, groups: impl IntoIterator<Item = u64>) -> io::Result<Self> {
         let mut all = Self::default();
         for group in groups {
-            let prefix = if group == 0 { String::new() } else { group_dir(group) + "/" };
+            let prefix = prefix_of(group);
             let folder = match env::open_disk(&disk.root().join(&prefix)) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 folder => folder?,
             };
-            let RedundantFiles { reserves, store } = RedundantFiles::of(preview(&folder)?, group)?;
-            all.reserves.extend(reserves.iter().map(|path| prefix.clone() + path));
-            all.stores.extend(store.iter().map(|path| prefix.clone() + path));
+            let found = RedundantFiles::of(preview(&folder)?, group)?;
+            let paths = |paths: Vec<String>| paths.into_iter().map(|path| prefix.clone() + &path);
+            all.reserves.extend(paths(found.reserves));
+            all.stores.extend(paths(found.store));
+            if let Some(copy) = found.only_copy {
+                let files = paths(copy.files).collect();
+                all.only_copies.insert(group, OnlyCopy { files, ..copy });
+            }
+        }
+        let free = disk.available().unwrap_or(u64::MAX);
+        if all.snapshot_bytes() > free.saturating_add(size_of_files(disk, &all.reserves)?) {
+            all.only_copies.clear();
         }
         Ok(all)
+    }
+
+    /// The size of the snapshots that [`Self::remove_stores`] writes.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        self.only_copies.values().map(|copy| copy.snapshot_bytes).sum()
+    }
+
+    /// The space that [`Self::remove_stores`] frees.
+    pub(super) fn freed_by_stores(&self, disk: &RealDisk) -> io::Result<u64> {
+        let replaced = self.only_copies.values().map(|copy| size_of_files(disk, &copy.files));
+        let gain = replaced.sum::<io::Result<u64>>()?.saturating_sub(self.snapshot_bytes());
+        Ok(size_of_files(disk, &self.stores)? + gain)
+    }
+
+    /// Removes the redundant stores, and replaces each only copy with a snapshot. The reserves must be gone.
+    ///
+    /// Invariant: such a store is removed only after the new snapshot has been read back with the log.
+    pub(super) fn remove_stores(&self, disk: &RealDisk) -> io::Result<()> {
+        remove_files(disk, &self.stores)?;
+        for &group in self.only_copies.keys() {
+            match write_snapshot(&env::open_disk(&disk.root().join(prefix_of(group)))?, group) {
+                Err(why @ StoreFault::Full { .. }) => {
+                    tracing::warn!(
+                        "the store of group {group} is kept in place of a snapshot: {why}"
+                    );
+                }
+                written => written.map_err(io::Error::other)?,
+            }
+            let Self { reserves, stores, .. } = Self::of(disk, [group])?;
+            remove_files(disk, &reserves)?;
+            remove_files(disk, &stores)?;
+        }
+        Ok(())
     }
 }
 
@@ -68,10 +118,10 @@ pub(super) struct Room {
 
 impl Room {
     /// `redundant` has the files of a member that are not set aside. Without a member, no file is.
-    pub(super) fn of(disk: &RealDisk, redundant: Option<&[String]>) -> io::Result<Self> {
+    pub(super) fn of(disk: &RealDisk, redundant: Option<&Redundant>) -> io::Result<Self> {
         let survey = DiskSurvey::of(disk)?;
         let freed = match redundant {
-            Some(files) => size_of_files(disk, files)?,
+            Some(files) => size_of_files(disk, &files.reserves)? + files.freed_by_stores(disk)?,
             None => survey.own - survey.set_aside,
         };
         let free = survey.available.unwrap_or(u64::MAX).saturating_add(freed);

@@ -123,7 +123,8 @@ async fn run_replica(
     let history =
         || Arc::new(History::new(log.reader(), view.clone(), state, 4 * node.transfer_bytes()));
     store.on_revision(node.history.get_or_init(history).waker());
-    prepare_store(&mut store, 0, node.metrics()).map_err(NodeError::Thread)?;
+    prepare_store(&mut store, 0, node.metrics(), node.host.settings.snapshot_policy)
+        .map_err(NodeError::Thread)?;
     let worker = Worker::start(Arc::clone(node), storage, store.view());
     // Commands with `--data-dir` need this start's secret as soon as the node is ready.
     if replica.status(clock::now()).held.is_none() {
