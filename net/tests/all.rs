@@ -53,6 +53,7 @@ mod recovery;
 mod repair;
 mod retries;
 mod short_timers;
+mod snapshots;
 mod stale_access;
 mod states;
 mod strangers;

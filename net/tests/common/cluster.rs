@@ -110,6 +110,18 @@ impl Cluster {
     /// Writes configuration files for `run/n1` to `run/n3` in `dir`, which may be empty. Each node
     /// takes a snapshot after 100 entries and has small segments, so a short test sees compaction.
     pub(crate) fn over(dir: &Path) -> Self {
+        Self::configured(dir, "snapshot_entries = 100")
+    }
+
+    /// Bootstraps three nodes that write snapshots on demand, and keep no log that nobody needs.
+    pub(crate) fn without_snapshots(dir: &Path) -> Self {
+        let mut cluster = Self::configured(dir, "kept_entries = 1");
+        (0..3).for_each(|node| _ = cluster.start(node, binary(), &["--cluster-state", "new"]));
+        cluster.all_ready();
+        cluster
+    }
+
+    fn configured(dir: &Path, setting: &str) -> Self {
         let cluster = Self::new(&dir.join("run"));
         fs::create_dir_all(&cluster.dir).expect("a directory");
         let members = [0, 1, 2].map(|node| {
@@ -118,7 +130,7 @@ impl Cluster {
         });
         for node in 0..3 {
             let config = format!(
-                "name = {:?}\ndata_dir = {:?}\nhttp_addr = {:?}\nsnapshot_entries = 100\nsegment_bytes = 65536\n{}",
+                "name = {:?}\ndata_dir = {:?}\nhttp_addr = {:?}\n{setting}\nsegment_bytes = 65536\n{}",
                 Self::name(node),
                 cluster.data(node),
                 address(cluster.port + node),

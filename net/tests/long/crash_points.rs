@@ -104,8 +104,12 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
+        Self::of(|dir| Cluster::of_three(dir, &FLAGS))
+    }
+
+    fn of(bootstrap: impl FnOnce(&Path) -> Cluster) -> Self {
         let files = tempfile::tempdir().expect("a directory");
-        let trio = Cluster::of_three(files.path(), &FLAGS);
+        let trio = bootstrap(files.path());
         said(&trio, "create orders");
         said(&trio, "append orders a");
         trio.must(&["kv", "put", "key", "saved"]);
@@ -234,6 +238,29 @@ fn after_a_crash_during_an_install_a_checkpoint_or_a_rebuild() {
     }
     search.share(&origins, |from, visit| fixture.commands(&search, from, visit));
     println!("{search}");
+}
+
+#[test]
+fn of_a_directory_without_a_snapshot() {
+    let _testbed = Testbed::start();
+    let mut fixture = Fixture::of(Cluster::without_snapshots);
+    fixture.write(LIVE_ENTRIES);
+    let recording = Recording::start(&fixture.dir);
+    // The time until a checkpoint.
+    sleep(Duration::from_secs(6));
+    let mut origins = recording.steps("checkpoint and compaction");
+    fixture.trio.stop_all();
+    origins.push(Image::of(&fixture.dir, "stopped"));
+    let has_snapshot = |image: &Image| image.paths().iter().any(|it| it.ends_with(".snap"));
+    assert!(!origins.iter().any(has_snapshot));
+
+    let start = || start(&fixture.dir);
+    let search = Search::new(&fixture.dir, &start);
+    search.share(&origins, |from, visit| fixture.commands(&search, from, visit));
+    println!("{search}");
+    origins.last().expect("it was added").mount(&fixture.dir);
+    set_aside(&fixture.dir).unwrap();
+    assert!(has_snapshot(&Image::of(&fixture.dir, "set aside")), "the store was the only copy");
 }
 
 #[test]

@@ -69,6 +69,7 @@ pub const MARKS: &[&str] = &[
     "limits",
     "link-attached",
     "live-member",
+    "log-released-by-a-checkpoint",
     "logged-in",
     "lost-node",
     "lost-volume",

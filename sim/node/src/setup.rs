@@ -77,6 +77,8 @@ pub(crate) struct Setup {
     pub(crate) scrub_mib_per_s: u64,
     pub(crate) ready_lag: Lag,
     pub(crate) snapshot_policy: SnapshotPolicy,
+    /// Each start of a node sets `snapshot_entries` or omits it, at random.
+    pub(crate) switches_snapshots: bool,
     /// A sixteenth of the memory budget. It limits the overlay of a small store, and sets its threshold for compaction.
     pub(crate) cache_kib: u64,
     pub(crate) disks: Disks,
@@ -166,6 +168,7 @@ impl Setup {
             scrub_mib_per_s: choices.choose("scrub-mib", (0, 1024), &[4, 0, 1, 64]),
             ready_lag: ready_lag(choices),
             snapshot_policy,
+            switches_snapshots: !plan.is("embedded") && choices.chance("switches-snapshots", 150),
             cache_kib: choices.choose(
                 "cache-kib",
                 (256, 65_536),
@@ -203,6 +206,12 @@ impl Setup {
             self.network_latency = self.network_latency.min(1_000);
         }
         self
+    }
+
+    /// False if every node keeps a standing snapshot.
+    pub(crate) const fn may_omit_snapshots(&self) -> bool {
+        !self.is_embedded
+            && (self.switches_snapshots || !self.snapshot_policy.fixed_snapshot_entries)
     }
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
@@ -275,6 +284,8 @@ fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
     let entries = choices.choose("snapshot-entries", (5, 8192), entries);
     let kept = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
     let mut policy = SnapshotPolicy::for_counts(entries, kept);
+    // Without a set count, a cluster has snapshots on demand for as long as it has enough voters.
+    policy.fixed_snapshot_entries &= plan.is("embedded") || !choices.chance("on-demand", 350);
     policy.min_log_bytes = choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
     (entries, kept, policy)
 }

@@ -104,7 +104,16 @@ impl Durable {
             "has {names:?}, but its identity is {identity:?}"
         );
         let Some(identity) = identity else { return Ok(()) };
-        if reads_store {
+        let old =
+            std::mem::replace(&mut self.log, inspect::proved(&disk).map_err(unreadable)?).hard;
+        let snapshots =
+            names.iter().filter_map(|it| it.strip_suffix(".snap")?.split_once('-')?.0.parse().ok());
+        self.snapshot = snapshots.max().unwrap_or(0);
+        let relies_on_store = self.log.base.index.0 > self.snapshot;
+        if relies_on_store {
+            world.mark("log-released-by-a-checkpoint");
+        }
+        if reads_store || relies_on_store && self.log.base.index > self.store.index {
             let options = StoreOptions {
                 group: GROUPS[group],
                 ..StoreOptions::small(identity.cluster, identity.epoch)
@@ -114,8 +123,6 @@ impl Durable {
                 .map(|it| it.last)
                 .unwrap_or_default();
         }
-        let old =
-            std::mem::replace(&mut self.log, inspect::proved(&disk).map_err(unreadable)?).hard;
         let new = self.log.hard;
         // A log that is reopened after a failed sync drops what that sync has not confirmed.
         ensure!(
@@ -125,9 +132,6 @@ impl Durable {
                 || new == old,
             "replaces {old:?} with {new:?}"
         );
-        let snapshots =
-            names.iter().filter_map(|it| it.strip_suffix(".snap")?.split_once('-')?.0.parse().ok());
-        self.snapshot = snapshots.max().unwrap_or(0);
         (self.names, self.superblock, self.identity) = (names, superblock, Some(identity.clone()));
         self.check_order(world, at, &identity)
     }
@@ -165,7 +169,8 @@ impl Durable {
             "a store at an entry that is not committed"
                 unless committed(store.index.0).unwrap_or_default() == *store,
             "a store that is ahead of its log" unless holds(*store),
-            "a log that starts after its snapshot" unless log.base.index.0 <= *snapshot,
+            "a log that starts after its snapshot and its store"
+                unless log.base.index.0 <= *snapshot || world.setup.may_omit_snapshots() && log.base.index <= store.index,
             "a snapshot of entries that are not committed" unless *snapshot <= ledger.log(group).end(),
             "an epoch that the group's record does not have"
                 unless group == 0 || is_empty || record["founded"]["epoch"] == identity.epoch,
@@ -197,7 +202,7 @@ impl Durable {
         let Some(status) = published.as_ref().and_then(|it| it.replica.as_ref()) else {
             return Ok(());
         };
-        let Self { identity, store, snapshot, .. } = self;
+        let Self { identity, log, store, snapshot, .. } = self;
         let is_own = identity
             .as_ref()
             .is_some_and(|it| it.member == status.member && it.state == IdentityState::Formed);
@@ -205,8 +210,10 @@ impl Durable {
         let has_store = status.applied.durable.index <= store.index
             || self.is_store_old
             || machine.is_excused(crate::world::world().now());
+        // A snapshot that the log has passed may be removed before the replica hears of that compaction.
+        let has_snapshot = status.snapshot.0 <= *snapshot || status.snapshot < log.base.index;
         ensure!(
-            is_own && has_store && status.snapshot.0 <= *snapshot,
+            is_own && has_store && has_snapshot,
             "has synced {identity:?}, a store at {store} and a snapshot at {snapshot}, but reports {status:?}"
         );
         Ok(())

@@ -223,8 +223,9 @@ impl Victim<'_> {
         let peers = Vec::from_iter(members(world).filter(|it| it.number != self.machine.number));
         // A snapshot from the leader would settle the dispute, rightly or wrongly.
         let is_whole = |it| {
-            published(it, 0)
-                .is_some_and(|it| it.replica.as_ref().is_some_and(|it| it.snapshot.0 == 0))
+            published(it, 0).is_some_and(|it| {
+                it.replica.as_ref().is_some_and(|it| it.snapshot.0 == 0 && it.first.0 == 1)
+            })
         };
         let [witness, absent] = peers[..] else { return Ok(()) };
         if self.group > 0 || !is_whole(witness) || world.setup.kept_entries < 8192 {

@@ -96,12 +96,16 @@ impl World {
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let peer_addr = config.peer_addr;
             let http_addr = config.http_addr;
+            let mut snapshot_policy = world.setup.snapshot_policy;
+            if world.setup.switches_snapshots {
+                snapshot_policy.fixed_snapshot_entries = machine.random().is_multiple_of(2);
+            }
             let builder = Node::builder(config)
                 .remote_key_file(Some("remote.keys".into()))
                 .memory_budget(Some(16 * (world.setup.cache_kib << 10)))
                 .disk_budget(world.setup.disks.setting(number))
                 .ready_lag(world.setup.ready_lag)
-                .snapshot_policy(world.setup.snapshot_policy);
+                .snapshot_policy(snapshot_policy);
             let end = async {
                 let listener = Listener::bind(peer_addr).await?;
                 if world.setup.is_embedded {
