@@ -149,11 +149,7 @@ impl Setup {
             has_peer_token: choices.chance("peer-token", 300),
             upgrade_at: SECOND
                 * choices.choose("upgrade-second", (0, 5), &[0, 0, 0, 0, 0, 0, 1, 3]),
-            lag: (
-                choices.pick("lag-node", nodes),
-                LAGS[choices.among("lag", LAGS)].0,
-                choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
-            ),
+            lag: lag(choices, nodes),
             distance: choices.choose("distance-micros", (0, SECOND), distances),
             segment_bytes: choices.choose("segment-kib", (64, 1024), &[64, 64, 64, 256]) << 10,
             is_large,
@@ -262,6 +258,14 @@ fn nodes(choices: &mut Choices, plan: Plan) -> usize {
     let sizes: &[_] =
         if may_be_few { &[3, 3, 3, 3, 4, 5, 1, 2] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
     usize::try_from(choices.choose("nodes", (1, 5), sizes)).expect("it is at most five")
+}
+
+fn lag(choices: &mut Choices, nodes: usize) -> (usize, &'static str, Micros) {
+    (
+        choices.pick("lag-node", nodes),
+        LAGS[choices.among("lag", LAGS)].0,
+        choices.choose("lag-micros", (0, SECOND), &[30_000, 80_000, 150_000]),
+    )
 }
 
 fn has_large_requests(choices: &mut Choices, plan: Plan, disks: Disks) -> bool {
