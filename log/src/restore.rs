@@ -69,7 +69,16 @@ pub fn catch_up<E: From<StoreFault> + From<LogFault>>(
     if applied.index >= recovered.base.index.max(Index(1)) && !recovered.may_hold(applied) {
         return Ok(None);
     }
-    let last = recovered.last.index;
+    replay(log, store, recovered.last.index)
+}
+
+/// Applies the rest of the log up to the first corrupt entry, without the check of [`catch_up`]. Returns the range of
+/// entries that could not be applied.
+pub fn replay<E: From<StoreFault> + From<LogFault>>(
+    log: &impl LogStore,
+    store: &mut impl StateMachine,
+    last: Index,
+) -> Result<Option<(Index, Index)>, E> {
     let reader = log.reader();
     loop {
         let next = store.applied().last.index.next();
