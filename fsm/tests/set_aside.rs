@@ -2,9 +2,9 @@
 #![forbid(unsafe_code)]
 
 use crate::common::start::{formed, history, persist, start_with_reserve, try_start};
-use crate::common::{apply_one, fresh, open, put, restore, snapshot};
-use holdfast_consensus::Index;
+use crate::common::{apply_one, entry, fresh, open, put, restore, run, snapshot};
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
+use holdfast_consensus::{Body, Index, MemberId, Membership};
 use holdfast_fsm::backup::{Footprint, RedundantFiles, write_snapshot};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
@@ -63,7 +63,7 @@ fn corrupt_entry(disk: &MemDisk) {
 fn one_snapshot_and_the_log_are_kept_and_have_the_whole_state() {
     let disk = member();
     let expected = try_start(&MemDisk::from_files(disk.files())).unwrap().store.applied().digest;
-    let RedundantFiles { reserves, store, .. } = redundant(&disk);
+    let RedundantFiles { reserves, store } = redundant(&disk);
     reserves.iter().chain(&store).for_each(|path| disk.unlink(path).unwrap());
     let count = |prefix| disk.files().keys().filter(|path| path.starts_with(prefix)).count();
     assert_eq!(["store/", "snap/", "log/spare"].map(count), [0, 1, 0]);
@@ -84,8 +84,9 @@ fn member_without_snapshot() -> MemDisk {
 fn a_store_that_is_the_only_copy_is_kept_until_it_has_a_snapshot() {
     let disk = member_without_snapshot();
     let expected = try_start(&MemDisk::from_files(disk.files())).unwrap().store.applied().digest;
-    let RedundantFiles { store, only_copy, .. } = redundant(&disk);
-    assert_eq!(store, Vec::<String>::new());
+    let preview = Overlay::over(disk.clone()).unwrap();
+    let (files, only_copy) = RedundantFiles::with_only_copy(preview, 0).unwrap();
+    assert_eq!(files.store, Vec::<String>::new());
     write_snapshot(&disk, 0).unwrap();
     let RedundantFiles { store, .. } = redundant(&disk);
     assert_eq!(store, only_copy.unwrap().files);
@@ -113,6 +114,22 @@ fn a_store_that_is_the_only_copy_survives_a_failed_sync() {
 }
 
 #[test]
+fn a_store_without_standing_snapshots_asks_for_a_scan_once_as_much_was_applied() {
+    for (voters, is_scanned) in [(2, false), (3, true)] {
+        let mut store = start_with_reserve(&formed()).store;
+        store.allow_snapshots_on_demand();
+        let members = Membership::of_voters((1..=voters).map(|n| (MemberId(n), format!("n{n}"))));
+        let first = run(vec![entry(1, Body::Membership(members.into()))]);
+        store.apply(&first, &mut Vec::new()).unwrap();
+        let value = "v".repeat(1000);
+        (0..3).for_each(|_| drop(apply_one(&mut store, None, &put("key", &value))));
+        assert_eq!(store.view().is_scan_due(), is_scanned);
+        drop(store.view().walk().unwrap());
+        assert!(!store.view().is_scan_due());
+    }
+}
+
+#[test]
 fn temporary_files_give_their_space_to_the_image_of_a_recovery() {
     let disk = member();
     for path in ["store/export-0", "store/restore-1.redb"] {
@@ -130,8 +147,7 @@ fn everything_is_kept_unless_that_copy_verifies() {
     for damage in [corrupt_snapshot, corrupt_entry, lose_segment, lose_identity] {
         let disk = member();
         damage(&disk);
-        let only_ballast =
-            RedundantFiles { reserves: vec!["store/reserve".into()], ..RedundantFiles::default() };
+        let only_ballast = RedundantFiles { reserves: vec!["store/reserve".into()], store: vec![] };
         assert_eq!(redundant(&disk), only_ballast);
     }
 }

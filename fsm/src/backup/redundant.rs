@@ -34,8 +34,6 @@ pub struct RedundantFiles {
     pub reserves: Vec<String>,
     /// The store, and the other files in its folder.
     pub store: Vec<String>,
-    /// Set if the store is the only copy of the state, and it verifies.
-    pub only_copy: Option<OnlyCopy>,
 }
 
 /// A store that becomes redundant once [`write_snapshot`] has run.
@@ -66,6 +64,17 @@ impl RedundantFiles {
     /// # Errors
     /// A folder cannot be listed.
     pub fn of<D: Disk>(preview: Overlay<D>, group: u64) -> io::Result<Self> {
+        Self::with_only_copy(preview, group).map(|(files, _)| files)
+    }
+
+    /// Like [`Self::of`], and also returns the store if it verifies and is the only copy of the state.
+    ///
+    /// # Errors
+    /// A folder cannot be listed.
+    pub fn with_only_copy<D: Disk>(
+        preview: Overlay<D>,
+        group: u64,
+    ) -> io::Result<(Self, Option<OnlyCopy>)> {
         let (mut reserves, mut store): (Vec<_>, Vec<_>) =
             paths(&preview, STORE_DIR)?.into_iter().partition(|path| path == BALLAST_FILE);
         let leftovers = Vec::from_iter(store.iter().filter(|path| is_leftover(path)).cloned());
@@ -81,15 +90,15 @@ impl RedundantFiles {
         older.extend(paths(&preview, "log")?.into_iter().filter(|it| it.starts_with("log/spare-")));
         older.iter().try_for_each(|path| preview.unlink(path))?;
         let Some(verified) = verify(preview, group) else {
-            return Ok(Self { reserves, ..Self::default() });
+            return Ok((Self { reserves, store: Vec::new() }, None));
         };
         reserves.append(&mut older);
         reserves.extend(leftovers);
         Ok(match verified {
-            Verified::Snapshot => Self { reserves, store, only_copy: None },
+            Verified::Snapshot => (Self { reserves, store }, None),
             Verified::Store(snapshot_bytes) => {
                 let only_copy = Some(OnlyCopy { snapshot_bytes, files: store });
-                Self { reserves, store: Vec::new(), only_copy }
+                (Self { reserves, store: Vec::new() }, only_copy)
             }
         })
     }

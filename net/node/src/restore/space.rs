@@ -41,11 +41,11 @@ impl Redundant {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 folder => folder?,
             };
-            let found = RedundantFiles::of(preview(&folder)?, group)?;
+            let (found, only_copy) = RedundantFiles::with_only_copy(preview(&folder)?, group)?;
             let paths = |paths: Vec<String>| paths.into_iter().map(|path| prefix.clone() + &path);
             all.reserves.extend(paths(found.reserves));
             all.stores.extend(paths(found.store));
-            if let Some(copy) = found.only_copy {
+            if let Some(copy) = only_copy {
                 let files = paths(copy.files).collect();
                 all.only_copies.insert(group, OnlyCopy { files, ..copy });
             }
