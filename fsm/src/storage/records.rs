@@ -64,17 +64,25 @@ fn merge_range(
         let mut new = rows.iter().peekable();
         let weight: usize = rows.iter().map(Row::weight).sum();
         // A checkpoint's space allows for one page for each row.
-        let mut budget = (REBUILD_FACTOR * weight).min(rows.len() * PAGE_BYTES);
+        let budget = (REBUILD_FACTOR * weight).min(rows.len() * PAGE_BYTES);
+        let mut old_bytes = 0;
+        // The places between the old records at which rows are added.
+        let mut gaps = 0;
         for old in table.range::<&[u8]>(first.key()..=last.key())? {
             let (key, value) = old?;
             let old = Row::new(key.value(), Some(value.value()));
-            let Some(left) = budget.checked_sub(old.weight()) else { return Ok(None) };
-            budget = left;
+            old_bytes += old.weight();
+            if old_bytes > budget {
+                return Ok(None);
+            }
+            let before = merged.len();
             merged.extend(std::iter::from_fn(|| new.next_if(|row| row.key() < old.key())).cloned());
+            gaps += usize::from(merged.len() > before);
             merged.push(new.next_if(|row| row.key() == old.key()).cloned().unwrap_or(old));
         }
         merged.extend(new.cloned());
-        Ok(Some(merged))
+        // Rows that arrive in a few runs leave most pages alone, and fill their own.
+        Ok((gaps > 0 && gaps * PAGE_BYTES >= old_bytes).then_some(merged))
     })
 }
 
