@@ -220,12 +220,15 @@ Recover from failures|
 Backups|
 Schedule backups|needs systemd and users; see net/scripts/package.sh and net/tests/system/restore.rs
 Back up with etcdctl|
+Former members are expected|needs a lost disk; see net/tests/recovery.rs
 What clients see after a restore|
 Trace requests|needs a collector; see net/tests/system/traces.rs
 Troubleshooting|
 Cluster problems|
 Frequent leader changes|needs a slow network or disk
+The timers are too short|needs a slow network or disk; see net/tests/short_timers.rs
 A member is lagging|the member catches up automatically
+A link is missing|needs a cut link; see net/tests/can_stop.rs
 A Raft group is unhealthy|needs a broken group; see net/tests/health.rs
 Replicas have diverged|needs a modified store; see net/tests/system/states.rs
 `log diff` reports a safety violation|a correct node cannot reach this state
