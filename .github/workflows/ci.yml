@@ -72,7 +72,7 @@ jobs:
           path: |
             /usr/local/cargo/registry
             target/tools
-          key: tools-${{ matrix.part }}-${{ hashFiles('Cargo.lock', '.ci/run', '.ci/systems', 'net/scripts/etcd/install') }}
+          key: tools-${{ matrix.part }}-${{ hashFiles('Cargo.lock', '.ci/run', '.ci/cross', 'net/scripts/etcd/install') }}
       - if: matrix.part == 'change'
         run: bash .ci/run
       - if: matrix.part != 'change'

@@ -113,12 +113,13 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
             "durable",
         ],
     ),
+    ("sim/web", &["sim"]),
     ("fuzz", &["consensus", "log", "durable", "fsm", "client", "server"]),
 ];
 /// The crates that the tests of a `net` crate may also depend on, to run in virtual time.
 const SIMULATORS: [&str; 2] = ["sim", "sim-node"];
 /// The test targets that `cargo test` leaves out. CI runs them by name.
-const NAMED_TARGETS: [&str; 2] = ["long", "system"];
+const NAMED_TARGETS: [&str; 3] = ["long", "system", "site"];
 /// Packages with their own workspace. The rules apply to their sources, but not to their manifests,
 /// which cannot inherit from the root.
 const STANDALONE: [&str; 5] =

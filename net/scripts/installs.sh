@@ -79,7 +79,7 @@ main_job git
   sed -n '/^\[profile/,$p' "$top/Cargo.toml"
 } >"$dir/packages.toml"
 cd "$dir/clone"
-cargo package --quiet --no-verify --workspace --exclude=holdfast-{broker,chaos,fuzz,grpc,sim-node}
+cargo package --quiet --no-verify --workspace --exclude=holdfast-{broker,chaos,fuzz,grpc,sim-node,sim-web}
 mkdir -p "$dir/unpacked"
 for packed in "$CARGO_TARGET_DIR"/package/*.crate; do tar -xzf "$packed" -C "$dir/unpacked"; done
 cd "$dir"

@@ -80,6 +80,7 @@ impl Playground {
             }
             ("POST", "/events") => parse(body).and_then(|span| self.events(&span)),
             ("POST", "/save") => parse(body).and_then(|plan| save(&plan)),
+            ("POST", "/save-without-hash") => parse(body).and_then(|plan| save_without_hash(&plan)),
             ("POST", "/open") => open(body),
             _ => Ok(Response::text(404, "not found; the playground is at /")),
         };
@@ -107,6 +108,12 @@ fn save(plan: &Plan) -> Result<Response, String> {
     let header =
         vec![format!("a session of `holdfast-sim play`; `holdfast-sim replay` gives hash {hash}")];
     Ok(Response::json(&json!({ "hash": hash, "tape": Tape { header, ..plan.to_tape() }.render() })))
+}
+
+/// Does not run the session. WebAssembly cannot finish one that panics.
+fn save_without_hash(plan: &Plan) -> Result<Response, String> {
+    plan.validate()?;
+    Ok(Response::json(&json!({ "tape": plan.to_tape().render() })))
 }
 
 fn open(body: &[u8]) -> Result<Response, String> {

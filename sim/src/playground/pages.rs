@@ -1,18 +1,22 @@
-//! The files of the page. The book has the same page without free play, as one file.
+//! The files of the page. The book has the same page as one file, with the simulator in a worker.
 
 use super::tours;
 
 const INDEX: &str = include_str!("page/index.html");
 const STYLE: &str = include_str!("page/style.css");
 /// The scripts are not modules, because a browser does not load those from `file://`.
-const SCRIPTS: [(&str, &str); 4] = [
+const SCRIPTS: [(&str, &str); 7] = [
     ("timeline.js", include_str!("page/timeline.js")),
     ("ring.js", include_str!("page/ring.js")),
     ("view.js", include_str!("page/view.js")),
     ("tours.js", include_str!("page/tours.js")),
+    (SERVER_SCRIPT, include_str!("page/server.js")),
+    ("controls.js", include_str!("page/controls.js")),
+    ("play.js", include_str!("page/play.js")),
 ];
-const FREE_PLAY: [(&str, &str); 2] =
-    [("controls.js", include_str!("page/controls.js")), ("play.js", include_str!("page/play.js"))];
+const SERVER_SCRIPT: &str = "server.js";
+/// Replaces [`SERVER_SCRIPT`] in the static page.
+const BROWSER: &str = include_str!("page/browser.js");
 const TOUR_LIST: &str = "list.js";
 
 /// Returns the media type and the content of a file, or `None` if there is none at this path.
@@ -21,7 +25,7 @@ pub(super) fn file(path: &str) -> Option<Result<(&'static str, String), String>>
         "" => return Some(Ok(("text/html", INDEX.to_owned()))),
         "style.css" => return Some(Ok(("text/css", STYLE.to_owned()))),
         TOUR_LIST => Ok(tours::list()),
-        _ => match SCRIPTS.iter().chain(&FREE_PLAY).find(|(name, _)| *name == path) {
+        _ => match SCRIPTS.iter().find(|(name, _)| *name == path) {
             Some((_, text)) => Ok((*text).to_owned()),
             None => tours::script(path.strip_suffix(".js")?)?,
         },
@@ -44,12 +48,10 @@ pub fn static_tours() -> Result<Vec<(String, String)>, String> {
             "<link rel=\"stylesheet\" href=\"style.css\">",
             &format!("<style>\n{STYLE}</style>"),
         )
-        .replace(&tag(TOUR_LIST), &inline(&tours::list()));
+        .replace(&tag(TOUR_LIST), &inline(&tours::list()))
+        .replace(&tag(SERVER_SCRIPT), &inline(BROWSER));
     for (name, text) in SCRIPTS {
         index = index.replace(&tag(name), &inline(text));
-    }
-    for (name, _) in FREE_PLAY {
-        index = index.replace(&tag(name), "");
     }
     let mut files = vec![("index.html".to_owned(), index)];
     for variant in tours::variants() {

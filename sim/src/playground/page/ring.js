@@ -81,7 +81,7 @@ function drawMessages(state, nodes, time, options) {
     const isReply = message.accepts !== null, [x, y] = along(message.node, message.to, nodes.length, isLost ? share * 0.3 : share, isReply ? 7 : 4);
     const [x1, y1] = centre(message.node, nodes.length), [x2, y2] = centre(message.to, nodes.length), degrees = Math.atan2(y2 - y1, x2 - x1) * 180 / Math.PI;
     const open = () => inspect(message, nodes, options);
-    const onkeydown = event => { if (event.key === "Enter") open(); };
+    const onkeydown = event => { if (event.key === "Enter" || event.key === " ") { event.preventDefault(); open(); } };
     return shape("g", { class: `${message.family} ${isReply ? "reply" : ""} ${message.accepts === false ? "rejects" : ""}`, transform: `translate(${x} ${y})`,
       tabindex: 0, role: "button", "data-kind": message.kind, onpointerdown: open, onkeydown },
       shape("title", {}, headingOf(message, nodes)), shape("circle", { r: 11, class: "target" }), shape("circle", { r: message.family === "beat" ? 4 : 6 }),

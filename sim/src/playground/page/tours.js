@@ -1,4 +1,4 @@
-// Steps through the tours, and hands over to free play if the page has it.
+// Steps through the tours, and hands over to free play.
 "use strict";
 
 // Real milliseconds: how long the change to the next step takes, and a message is visible at least.
@@ -6,8 +6,10 @@ const SHORTEST_TRANSITION = 700, LONGEST_TRANSITION = 3500, VISIBLE = 150;
 // Real milliseconds for each virtual one.
 const SLOWDOWN = 30;
 
-// `freePlay` has the functions `draw`, `step` and `toggle`. Only the simulator's own page sets it.
-let tour = null, freePlay = null;
+// The address of free play.
+const FREE_PLAY = "play";
+
+let tour = null;
 const loaded = new Map();
 
 // The script of each variant calls this.
@@ -21,9 +23,10 @@ function addTour(file, { nodes, tick, pairs, events }) {
 // The address names the variant and its step, as in #election/raft/3. A fraction stops the change to the next step there.
 function followAddress() {
   const [, name, step] = location.hash.match(/^#([\w-]+\/\w+)(?:\/(\d+(?:\.\d+)?))?$/) ?? [];
-  const variant = VARIANTS.find(it => it.name === name) ?? (freePlay ? undefined : VARIANTS[0]);
+  const prefersFreePlay = simulator.opensInFreePlay || location.hash === "#" + FREE_PLAY;
+  const variant = VARIANTS.find(it => it.name === name) ?? (prefersFreePlay ? undefined : VARIANTS[0]);
   if (variant && !loaded.has(variant.file)) {
-    const fail = () => notify(`Cannot load ${variant.file}.js. ${freePlay ? "Check that `holdfast-sim play` is running." : "It must be in the same folder as this page."}`, "bad");
+    const fail = () => notify(`Cannot load ${variant.file}.js. ${simulator.missingFileAdvice}`, "bad");
     document.head.append(make("script", { src: variant.file + ".js", onload: () => loaded.has(variant.file) ? followAddress() : fail(), onerror: fail }));
     return;
   }
@@ -31,8 +34,9 @@ function followAddress() {
   notify("");
   closeMessage();
   document.body.className = tour ? "tour" : "play";
-  $("tour").value = tour ? VARIANTS.find(it => it.tour === tour.tour).name : "";
+  $("tour").value = tour ? VARIANTS.find(it => it.tour === tour.tour).name : FREE_PLAY;
   if (tour) showStep(Math.max(0, Math.min(tour.steps.length, Number(step ?? 1)) - 1));
+  else freePlay.start();
 }
 
 const neighbourOf = direction => VARIANTS[VARIANTS.findIndex(it => it.name === tour.name) + direction];
@@ -72,7 +76,7 @@ function frame(now) {
   // A hidden tab gets no frames, and its time must not jump afterwards.
   const elapsed = Math.min(100, now - lastFrame);
   lastFrame = now;
-  if (tour) drawTour(elapsed); else freePlay?.draw(elapsed);
+  if (tour) drawTour(elapsed); else freePlay.draw(elapsed);
 }
 
 const on = (id, type, listener) => $(id).addEventListener(type, listener);
@@ -81,18 +85,19 @@ on("next", "click", () => turn(1));
 on("previous", "click", () => turn(-1));
 window.addEventListener("hashchange", followAddress);
 document.addEventListener("keydown", event => {
-  if (event.target.matches(tour ? "input" : "input, select") || event.ctrlKey || event.metaKey || event.altKey) return;
+  // The menu of tours and the slider do not keep the arrow keys for themselves.
+  if (event.target.matches("input:not(#scrub), select:not(#tour)") || event.ctrlKey || event.metaKey || event.altKey) return;
   const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
-  if (direction) (tour ? turn : freePlay?.step)?.(direction);
+  if (direction) (tour ? turn : freePlay.step)(direction);
   else if (event.key === "Escape") closeMessage();
-  else if (event.key === " " && !tour && !event.target.matches("button, summary")) freePlay?.toggle();
+  else if (event.key === " " && !tour && !event.target.matches("button, summary, select, [role=button]")) freePlay.toggle();
   else return;
   event.preventDefault();
 });
 document.addEventListener("DOMContentLoaded", () => {
   const firsts = VARIANTS.filter((it, n) => it.tour !== VARIANTS[n - 1]?.tour);
   const group = (label, hasBroker) => make("optgroup", { label }, ...firsts.filter(it => it.hasBroker === hasBroker).map(it => make("option", { value: it.name }, it.tour)));
-  $("tour").append(freePlay ? make("option", { value: "" }, "Free play (or choose a guided tour)") : "", group("Raft", false), group("A broker on Raft", true));
+  $("tour").append(make("option", { value: FREE_PLAY }, "Free play (or choose a guided tour)"), group("Raft", false), group("A broker on Raft", true));
   followAddress();
   requestAnimationFrame(frame);
 });

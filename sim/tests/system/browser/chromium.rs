@@ -73,8 +73,16 @@ impl Chromium {
 
     /// Presses a key, such as `ArrowLeft`.
     pub(super) fn press(&mut self, key: &str) {
-        for event in ["keyDown", "keyUp"] {
-            self.call("Input.dispatchKeyEvent", &json!({ "type": event, "key": key }));
+        // The browser itself moves the focus or presses a button only if the event has these fields.
+        let (code, text) = match key {
+            "Tab" => (9, ""),
+            "Enter" => (13, "\r"),
+            _ => (0, ""),
+        };
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({ "type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text });
+            self.call("Input.dispatchKeyEvent", &event);
         }
     }
 
