@@ -59,6 +59,7 @@
 //! - **A command that this build cannot decode stops the replica.** See
 //!   [`Application::needs`](application::Application::needs).
 #![forbid(unsafe_code)]
+#![cfg_attr(not(unix), expect(dead_code, reason = "only Unix has the modules that use files"))]
 
 mod advice;
 pub mod application;

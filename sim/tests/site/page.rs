@@ -74,6 +74,29 @@ fn free_play_works_by_keyboard() {
 }
 
 #[test]
+fn after_a_mouse_click_escape_dismisses_the_notice_and_space_runs() {
+    let mut player = Player::start();
+    let click = "new MouseEvent('click', { detail: 1, bubbles: true })";
+    player.page.evaluate(&format!("q('#put').focus(); q('#put').dispatchEvent({click})"));
+    player.page.wait_for("q('#notice').innerText.includes('paused')");
+    player.page.press("Escape");
+    player.page.wait_for("q('#notice').hidden");
+    player.page.press(" ");
+    player.page.wait_for("q('#notes').textContent.includes('is committed at index 3')");
+    assert_eq!(player.page.evaluate("play.plan.moves.length"), 1);
+}
+
+#[test]
+fn the_buttons_stay_in_place_while_the_logs_grow() {
+    const TOP: &str = "q('#put').getBoundingClientRect().top + scrollY";
+    let mut player = Player::start();
+    let top = player.page.evaluate(TOP);
+    player.act("n4", "add");
+    player.run_until("q('.row[data-node=n4][data-role=follower]')");
+    assert_eq!(player.page.evaluate(TOP), top);
+}
+
+#[test]
 fn a_panic_is_shown_as_a_violation_and_can_be_rewound() {
     let copy = copy_of_page(&SIMULATOR_FILES);
     let worker = fs::OpenOptions::new().append(true).open(copy.path().join("worker.js"));

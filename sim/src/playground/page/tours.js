@@ -79,17 +79,25 @@ function frame(now) {
   if (tour) drawTour(elapsed); else freePlay.draw(elapsed);
 }
 
+function dismiss() {
+  closeMessage();
+  notify("");
+}
+
 const on = (id, type, listener) => $(id).addEventListener(type, listener);
 on("tour", "change", () => { location.hash = $("tour").value; });
 on("next", "click", () => turn(1));
 on("previous", "click", () => turn(-1));
+on("notice", "click", () => { if (getSelection().isCollapsed) notify(""); });
+// A clicked button gives up the focus. Otherwise Space would press it again instead of pausing.
+document.addEventListener("click", event => { if (event.detail) event.target.closest("button")?.blur(); });
 window.addEventListener("hashchange", followAddress);
 document.addEventListener("keydown", event => {
   // The menu of tours and the slider do not keep the arrow keys for themselves.
   if (event.target.matches("input:not(#scrub), select:not(#tour)") || event.ctrlKey || event.metaKey || event.altKey) return;
   const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
   if (direction) (tour ? turn : freePlay.step)(direction);
-  else if (event.key === "Escape") closeMessage();
+  else if (event.key === "Escape") dismiss();
   else if (event.key === " " && !tour && !event.target.matches("button, summary, select, [role=button]")) freePlay.toggle();
   else return;
   event.preventDefault();
