@@ -223,6 +223,36 @@ fn withheld_room_is_not_reserved_but_a_snapshot_may_use_it() {
 }
 
 #[test]
+fn first_snapshot_takes_the_spare_that_has_its_space() {
+    let disk = MemDisk::new();
+    let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+    store.reserve_space(10_000, &mut 12_000).unwrap_err();
+    disk.set_budget(Some(disk.used() + 512));
+    publish(&store, 1, &[7; 9000]).unwrap();
+}
+
+#[test]
+fn a_loan_leaves_the_space_of_one_snapshot() {
+    let disk = MemDisk::new();
+    let store = reserved(&disk);
+    assert_eq!(store.lend_space(15_000).unwrap(), 0);
+    assert_eq!(store.lend_space(5000).unwrap(), 10_000);
+    assert_eq!(store.lend_space(5000).unwrap(), 0);
+    disk.set_budget(Some(disk.used() + 512));
+    publish(&store, 1, &[7; 9000]).unwrap();
+}
+
+#[test]
+fn first_snapshot_does_not_exceed_the_room() {
+    let disk = MemDisk::new();
+    let store = SnapshotFiles::open(disk.clone(), None).unwrap();
+    store.set_state_bytes(9000);
+    store.reserve_space(10_000, &mut 4000).unwrap_err();
+    publish(&store, 1, &[7; 9000]).unwrap_err();
+    assert_eq!(disk.used(), 0);
+}
+
+#[test]
 fn reserved_snapshots_need_no_free_space() {
     let disk = MemDisk::new();
     let store = reserved(&disk);

@@ -314,10 +314,11 @@ impl<D: Disk> Space<D> {
     }
 
     fn measure<M: Meta>(&mut self, store: &Engine<M>, borrowed: Borrowed) -> io::Result<()> {
-        if let Some((log, snapshots)) =
-            self.log.as_ref().filter(|_| self.status.snapshots_on_demand)
-        {
-            snapshots.retire_passed(log)?;
+        if let Some((log, snapshots)) = &self.log {
+            snapshots.set_state_bytes(self.sizes.state);
+            if self.status.snapshots_on_demand {
+                snapshots.retire_passed(log)?;
+            }
         }
         let (ballast, log) = self.count(borrowed.copy)?;
         let Sizes { state, pages, file, used, .. } = self.sizes;

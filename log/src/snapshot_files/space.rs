@@ -25,6 +25,8 @@ pub(super) struct Space {
     /// The size of a snapshot and the room, as of the last reservation. Without one, the older
     /// snapshot stays for as long as the disk has space.
     reserved: Option<(u64, u64)>,
+    /// The size of the state, which stands in for that of the newest snapshot while there is none.
+    state_bytes: u64,
 }
 
 impl Space {
@@ -95,15 +97,31 @@ impl<D: Disk> SnapshotFiles<D> {
         if announced > 0 {
             return self.release_idle(space).map(|()| None);
         }
-        let idle = self.files(space)?.0.pop();
+        let idle = self.largest(self.files(space)?.0)?;
         // The spare may be in use, or its space lent. A hopeless attempt must not fill the disk.
-        if let Some((bytes, room)) = space.reserved
-            && self.total(idle.as_slice())?.saturating_add(room.min(free))
-                < expected.min(bytes / 16 * 15)
-        {
-            return Err(io::ErrorKind::StorageFull.into());
+        if let Some((bytes, room)) = space.reserved {
+            let least = match self.newest() {
+                Some(_) => expected.min(bytes / 16 * 15),
+                None => space.state_bytes / 16 * 15,
+            };
+            if self.total(idle.as_slice())?.saturating_add(room.min(free)) < least {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
         }
         idle.map(|path| self.recycle(&path)).transpose()
+    }
+
+    /// The last of the files with the most space. A member without a snapshot has two spares, and one may have lent its space.
+    fn largest(&self, paths: Vec<String>) -> io::Result<Option<String>> {
+        let sized = |path| Ok((self.total(std::slice::from_ref(&path))?, path));
+        let files: Vec<_> = paths.into_iter().map(sized).collect::<io::Result<_>>()?;
+        Ok(files.into_iter().max_by_key(|(bytes, _)| *bytes).map(|(_, path)| path))
+    }
+
+    /// Records how large a snapshot would be now.
+    #[doc(hidden)]
+    pub fn set_state_bytes(&self, bytes: u64) {
+        self.space().state_bytes = bytes;
     }
 
     fn total(&self, paths: &[String]) -> io::Result<u64> {
@@ -111,7 +129,12 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     fn release_idle(&self, space: &Space) -> io::Result<()> {
-        self.files(space)?.0.iter().try_for_each(|path| self.remove(path))?;
+        self.release(&self.files(space)?.0)
+    }
+
+    /// Removes these files, and the space that is reserved past the end of the newest snapshot.
+    fn release(&self, idle: &[String]) -> io::Result<()> {
+        idle.iter().try_for_each(|path| self.remove(path))?;
         let Some(newest) = self.newest() else { return Ok(()) };
         match self.disk.open(&published_path(&newest), Mode::Write) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -123,6 +146,24 @@ impl<D: Disk> SnapshotFiles<D> {
     #[doc(hidden)]
     pub fn release_space(&self) -> io::Result<()> {
         self.release_idle(&self.space())
+    }
+
+    /// Releases a spare if it has at least this much space. Returns the space, or zero.
+    ///
+    /// Invariant: one snapshot keeps its space. A peer may need it at any time, and the loan may last long.
+    #[doc(hidden)]
+    pub fn lend_space(&self, bytes: u64) -> io::Result<u64> {
+        let space = self.space();
+        let (mut idle, needed) = self.files(&space)?;
+        if needed.is_empty() {
+            let kept = self.largest(idle.clone())?;
+            idle.retain(|path| Some(path) != kept.as_ref());
+        }
+        let lent = self.total(&idle)?;
+        if lent < bytes {
+            return Ok(0);
+        }
+        self.release(&idle).map(|()| lent)
     }
 
     /// Turns the snapshots that `log` has passed into spares, even corrupt ones. They can no longer rebuild a

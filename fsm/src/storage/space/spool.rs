@@ -55,11 +55,10 @@ impl<D: Disk> Spooler for Spools<D> {
         // On a disk that another program has filled, the spare would never come back.
         if !status.is_low
             && room < bytes
-            && bytes <= room + status.spare
             && exports == status.exports
+            && let Some(snapshots) = &spool.owner.snapshots
         {
-            spool.owner.snapshots.iter().try_for_each(SnapshotFiles::release_space)?;
-            room += status.spare;
+            room += snapshots.lend_space(bytes - room)?;
         }
         grow_within(&spool.file, bytes, &mut room)?;
         Ok(Box::new(spool))
