@@ -6,8 +6,9 @@ use crate::common::{command, fresh, put, run, snapshot};
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
 use holdfast_consensus::{Entry, Index, LogId};
 use holdfast_fsm::StoreOptions;
-use holdfast_fsm::backup::last_state;
-use holdfast_log::mem_disk::{KeepAll, LoseAll};
+use holdfast_fsm::backup::{BackupError, last_state};
+use holdfast_fsm::store::STORE_FILE;
+use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_log::restore::install_snapshot;
 use holdfast_log::{HomeOptions, LogOptions, MemDisk, Overlay};
 use std::collections::BTreeSet;
@@ -39,11 +40,30 @@ fn interrupted_installs() -> Vec<MemDisk> {
     points.flat_map(|point| [point.whole(&mut LoseAll), point.whole(&mut KeepAll)]).collect()
 }
 
-fn last_entry(disk: &MemDisk, force: bool) -> Option<LogId> {
+fn read_last_entry(disk: &MemDisk, force: bool) -> Result<LogId, BackupError> {
     let log = LogOptions { segment_bytes: 32_768 };
     let options = HomeOptions { name: "n1".to_owned(), fresh_member: MEMBER, log };
     let preview = Overlay::over(disk.clone()).expect("the disk works");
-    last_state(preview, &options, StoreOptions::small, force).ok().map(|state| state.last)
+    last_state(preview, &options, StoreOptions::small, force).map(|state| state.last)
+}
+
+fn last_entry(disk: &MemDisk, force: bool) -> Option<LogId> {
+    read_last_entry(disk, force).ok()
+}
+
+#[test]
+fn a_failed_read_of_the_only_copy_is_told_from_corruption() {
+    let mut files = interrupted_installs().pop().unwrap().files();
+    files.retain(|path, _| !path.ends_with(".snap"));
+    let disk = MemDisk::from_files(files.clone());
+    disk.fail_after(Op::Read, STORE_FILE, 1);
+    let error = read_last_entry(&disk, true).unwrap_err();
+    assert!(error.is_failed_read(), "{error}");
+    assert_eq!(last_entry(&disk, true), Some(SNAPSHOT));
+
+    files.get_mut(STORE_FILE).unwrap().fill(1);
+    let error = read_last_entry(&MemDisk::from_files(files), true).unwrap_err();
+    assert!(!error.is_failed_read(), "{error}");
 }
 
 #[test]

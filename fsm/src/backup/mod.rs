@@ -65,3 +65,12 @@ pub enum BackupError {
     #[error("{0}")]
     Refused(String),
 }
+
+impl BackupError {
+    /// True if a read of the store has failed. That counts as corruption, but the next attempt may succeed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_failed_read(&self) -> bool {
+        self.to_string().contains(crate::storage::backend::UNREADABLE)
+    }
+}

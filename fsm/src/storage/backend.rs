@@ -136,11 +136,14 @@ pub(crate) fn file_fault(what: &str, error: &io::Error) -> StoreFault {
     }
 }
 
+/// Every fault that a failed read causes contains this text.
+pub(crate) const UNREADABLE: &str = "a block is unreadable";
+
 /// A block that cannot be read is as lost as one with the wrong content. btrfs and ZFS also report a flipped bit this way.
 fn unreadable(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::OutOfMemory | io::ErrorKind::UnexpectedEof => error,
-        _ => io::Error::new(io::ErrorKind::InvalidData, format!("a block is unreadable: {error}")),
+        _ => io::Error::new(io::ErrorKind::InvalidData, format!("{UNREADABLE}: {error}")),
     }
 }
 

@@ -94,13 +94,16 @@ pub(super) fn read(
 }
 
 /// True if the disk failed or is full, so that the stored state may be intact.
-const fn is_disk_error(error: &BackupError) -> bool {
-    matches!(
-        error,
-        BackupError::Store(StoreFault::Full { .. } | StoreFault::Poisoned { .. })
-            | BackupError::Log(_)
-            | BackupError::Home(HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. })
-    )
+fn is_disk_error(error: &BackupError) -> bool {
+    error.is_failed_read()
+        || matches!(
+            error,
+            BackupError::Store(StoreFault::Full { .. } | StoreFault::Poisoned { .. })
+                | BackupError::Log(_)
+                | BackupError::Home(
+                    HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. }
+                )
+        )
 }
 
 /// The streams group of a stopped node.
