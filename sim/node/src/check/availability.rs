@@ -125,7 +125,8 @@ fn has_other_reason(request: &Request, truth: &Truth, sent: Micros, error: &Erro
         _ if says("just elected") => {
             peers.any(|it| members.names.values().any(|name| *name == it.name))
         }
-        _ if says("behind leader") => {
+        // A node that lags does not trust its list of users.
+        _ if says("behind leader") || says("list of users may be outdated") => {
             is_flooded(world, truth, 0, sent) || is_flooded(world, truth, 1, sent)
         }
         _ if says("the broker of") => {

@@ -61,6 +61,13 @@ fn is_exempt(machine: &Machine) -> bool {
     machine.may_fail.get() || machine.is_scarred.get()
 }
 
+/// A read error counts as corruption. The member keeps that file, and waits for the state of a peer.
+fn has_set_unreadable_store_aside(machine: &Machine, group: usize) -> bool {
+    let has_had_disk_fault = machine.excused_until.get() > 0;
+    let files = machine.synced(group, &["store/stale-"]);
+    has_had_disk_fault && files.is_ok_and(|it| !it.paths().is_empty())
+}
+
 impl Durable {
     /// Reads the directory if its files or its store have changed, or if `is_due`.
     pub(super) fn check(
@@ -160,6 +167,8 @@ impl Durable {
             (identity.state == IdentityState::Empty, published(machine, group));
         let status = published.as_ref().and_then(|it| it.replica.as_ref());
         let hello = machine.node().filter(|_| group == 0).map(|it| it.peers().me());
+        let is_covered = log.base.index <= store.index
+            || store.index.0 == 0 && has_set_unreadable_store_aside(machine, group);
         let broken = broken! {
             "a corrupt log" unless log.holes.is_empty() && log.held.is_none(),
             "a term before it has a cluster" unless !is_empty || log.hard.term.0 == 0,
@@ -170,7 +179,7 @@ impl Durable {
                 unless committed(store.index.0).unwrap_or_default() == *store,
             "a store that is ahead of its log" unless holds(*store),
             "a log that starts after its snapshot and its store"
-                unless log.base.index.0 <= *snapshot || world.setup.may_omit_snapshots() && log.base.index <= store.index,
+                unless log.base.index.0 <= *snapshot || world.setup.may_omit_snapshots() && is_covered,
             "a snapshot of entries that are not committed" unless *snapshot <= ledger.log(group).end(),
             "an epoch that the group's record does not have"
                 unless group == 0 || is_empty || record["founded"]["epoch"] == identity.epoch,

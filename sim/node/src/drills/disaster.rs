@@ -435,8 +435,11 @@ async fn add_survivors(
             !before_repair.contains(&step.action())
         })
         .await;
+    // The advice may already have brought the third node back.
+    let of_third = old.copies[third.number].iter().filter(|_| third.is_enabled.get());
+    let present = Vec::from_iter(survivors.iter().chain(of_third).cloned());
     let are_served = async || {
-        placements(first)?.iter().try_for_each(|row| records::are_served(world, &survivors, row))
+        placements(first)?.iter().try_for_each(|row| records::are_served(world, &present, row))
     };
     eventually(world, ("no-data-loss", WITHIN), are_served).await;
     world.check("no-data-loss", records::are_kept(&survivors, [first, second]));
