@@ -8,6 +8,8 @@ use crate::clients::broker::machine_of;
 use crate::world::{SECOND, World};
 use holdfast_consensus::Micros;
 use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_node::node::copy::wanted;
+use holdfast_partitions::plane::Place;
 
 /// The leader aborts a move whose target has been silent for this long, less the drift of clocks.
 const ABORT_AFTER: Micros = 29 * SECOND;
@@ -153,6 +155,11 @@ fn was_silent(world: &World, log: &Log, row: &Assignment) -> bool {
         .is_none_or(|it| log.end_at(lost_at(it.number)) >= row.stamp.incarnation)
 }
 
+fn was_misplaced(world: &World, row: &Assignment) -> bool {
+    let misplaced = &world.intents.borrow().misplaced;
+    wanted(row, &row.owner).any(|copy| misplaced.contains(&Place::of(&copy).dir()))
+}
+
 /// A volume that has returned stops counting as lost, or its next short outage would cost its records.
 pub(super) fn withdraws_losses(world: &World) -> Result<(), String> {
     let (truth, log) = (truth(world), &world.ledger.borrow().metadata);
@@ -255,6 +262,10 @@ fn check(
                 "stopped moving to {to} without a reason"
             );
         }
+        // A repair has adopted the copy from the trash before its node restored it. It gives up no records.
+        _ if new.forced_at != old.forced_at
+            && new.owner == old.owner
+            && was_misplaced(world, old) => {}
         _ if new.forced_at.is_some() && new.forced_at != old.forced_at => {
             ensure!(
                 intents.lost.contains(from) && calm.is_none() && was_silent(world, log, old),
