@@ -243,6 +243,16 @@ fn a_loan_leaves_the_space_of_one_snapshot() {
 }
 
 #[test]
+fn state_that_has_outgrown_one_spare_takes_both() {
+    let disk = MemDisk::new();
+    let store = reserved(&disk);
+    store.set_state_bytes(15_000);
+    store.reserve_space(16_000, &mut 0).unwrap_err();
+    disk.set_budget(Some(disk.used() + 512));
+    publish(&store, 1, &[7; 15_000]).unwrap();
+}
+
+#[test]
 fn first_snapshot_does_not_exceed_the_room() {
     let disk = MemDisk::new();
     let store = SnapshotFiles::open(disk.clone(), None).unwrap();

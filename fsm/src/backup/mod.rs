@@ -34,6 +34,8 @@ pub use last::{LastState, last_state, last_state_of};
 pub use redundant::{OnlyCopy, RedundantFiles, write_snapshot};
 pub use rows::{Changed, Row, Rows, compare};
 
+use crate::storage::backend::UNREADABLE;
+use crate::storage::corruption_marker::EARLIER_RUN;
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_log::HomeError;
 use std::io;
@@ -67,10 +69,11 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// True if a read of the store has failed. That counts as corruption, but the next attempt may succeed.
+    /// True if a read of the store has failed in this attempt. That counts as corruption, but the next attempt may succeed.
     #[doc(hidden)]
     #[must_use]
     pub fn is_failed_read(&self) -> bool {
-        self.to_string().contains(crate::storage::backend::UNREADABLE)
+        let text = self.to_string();
+        text.contains(UNREADABLE) && !text.contains(EARLIER_RUN)
     }
 }

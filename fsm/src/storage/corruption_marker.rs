@@ -14,6 +14,8 @@ use std::io;
 
 /// The marker file for a corrupt store. It contains the reason as text.
 pub const DISTRUST_FILE: &str = "store/untrusted";
+/// A fault that the marker has recorded starts with this text.
+pub(crate) const EARLIER_RUN: &str = "in an earlier run";
 /// Longest reason that is kept, in bytes.
 const REASON_MAX: usize = 1024;
 
@@ -46,7 +48,7 @@ pub(crate) fn read_marker<D: Disk>(disk: &D) -> Result<Option<String>, StoreFaul
     file.read_at(0, &mut text).map_err(read)?;
     Ok(Some(match text.is_empty() {
         true => "it was found to be corrupt in an earlier run".to_owned(),
-        false => format!("in an earlier run: {}", String::from_utf8_lossy(&text)),
+        false => format!("{EARLIER_RUN}: {}", String::from_utf8_lossy(&text)),
     }))
 }
 

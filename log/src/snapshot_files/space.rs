@@ -97,25 +97,33 @@ impl<D: Disk> SnapshotFiles<D> {
         if announced > 0 {
             return self.release_idle(space).map(|()| None);
         }
-        let idle = self.largest(self.files(space)?.0)?;
+        let mut others = self.files(space)?.0;
+        let idle = self.take_largest(&mut others)?;
         // The spare may be in use, or its space lent. A hopeless attempt must not fill the disk.
         if let Some((bytes, room)) = space.reserved {
             let least = match self.newest() {
                 Some(_) => expected.min(bytes / 16 * 15),
                 None => space.state_bytes / 16 * 15,
             };
-            if self.total(idle.as_slice())?.saturating_add(room.min(free)) < least {
+            let usable = self.total(idle.as_slice())?.saturating_add(room.min(free));
+            if usable.saturating_add(self.total(&others)?) < least {
                 return Err(io::ErrorKind::StorageFull.into());
+            }
+            // The state has outgrown one spare, so the snapshot needs the space of the other too.
+            if usable < space.state_bytes {
+                others.iter().try_for_each(|path| self.remove(path))?;
             }
         }
         idle.map(|path| self.recycle(&path)).transpose()
     }
 
-    /// The last of the files with the most space. A member without a snapshot has two spares, and one may have lent its space.
-    fn largest(&self, paths: Vec<String>) -> io::Result<Option<String>> {
-        let sized = |path| Ok((self.total(std::slice::from_ref(&path))?, path));
-        let files: Vec<_> = paths.into_iter().map(sized).collect::<io::Result<_>>()?;
-        Ok(files.into_iter().max_by_key(|(bytes, _)| *bytes).map(|(_, path)| path))
+    /// Takes the last of the files with the most space. A member without a snapshot has two spares, and one may have
+    /// lent its space.
+    fn take_largest(&self, paths: &mut Vec<String>) -> io::Result<Option<String>> {
+        let sizes: Vec<u64> =
+            paths.chunks(1).map(|it| self.total(it)).collect::<io::Result<_>>()?;
+        let largest = (0..paths.len()).max_by_key(|at| sizes[*at]);
+        Ok(largest.map(|at| paths.remove(at)))
     }
 
     /// Records how large a snapshot would be now.
@@ -156,8 +164,7 @@ impl<D: Disk> SnapshotFiles<D> {
         let space = self.space();
         let (mut idle, needed) = self.files(&space)?;
         if needed.is_empty() {
-            let kept = self.largest(idle.clone())?;
-            idle.retain(|path| Some(path) != kept.as_ref());
+            self.take_largest(&mut idle)?;
         }
         let lent = self.total(&idle)?;
         if lent < bytes {

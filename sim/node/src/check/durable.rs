@@ -63,9 +63,8 @@ fn is_exempt(machine: &Machine) -> bool {
 
 /// A read error counts as corruption. The member keeps that file, and waits for the state of a peer.
 fn has_set_unreadable_store_aside(machine: &Machine, group: usize) -> bool {
-    let has_had_disk_fault = machine.excused_until.get() > 0;
     let files = machine.synced(group, &["store/stale-"]);
-    has_had_disk_fault && files.is_ok_and(|it| !it.paths().is_empty())
+    machine.has_failing_store_read.get() && files.is_ok_and(|it| !it.paths().is_empty())
 }
 
 impl Durable {

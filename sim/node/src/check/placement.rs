@@ -263,7 +263,7 @@ fn check(
             );
         }
         // A repair has adopted the copy from the trash before its node restored it. It gives up no records.
-        _ if new.forced_at != old.forced_at
+        _ if new.forced_at > old.forced_at
             && new.owner == old.owner
             && was_misplaced(world, old) => {}
         _ if new.forced_at.is_some() && new.forced_at != old.forced_at => {

@@ -17,6 +17,9 @@ pub(crate) fn plan_failure(machine: &Machine) {
     if op == SyncDir && path.is_empty() {
         machine.disk().clear_failures();
     }
+    if op == Read && path == "/store" {
+        machine.has_failing_store_read.set(true);
+    }
     machine.disk().fail_after(op, path, machine.random() % range);
 }
 

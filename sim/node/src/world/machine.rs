@@ -56,6 +56,8 @@ pub(crate) struct Machine {
     pub(crate) last_error: RefCell<Option<String>>,
     /// A log or a snapshot was corrupted. A repair does not overwrite the corrupt bytes.
     pub(crate) is_scarred: Cell<bool>,
+    /// A read of a store was planned to fail.
+    pub(crate) has_failing_store_read: Cell<bool>,
     /// Its disk has a fault, or had one recently, until this time.
     pub(crate) excused_until: Cell<Micros>,
     /// Rises whenever its files are replaced.
@@ -117,6 +119,7 @@ impl Machine {
             may_fail: Cell::new(false),
             last_error: RefCell::default(),
             is_scarred: Cell::new(false),
+            has_failing_store_read: Cell::new(false),
             excused_until: Cell::new(0),
             generation: Cell::new(0),
             last_read: Cell::new(0),
