@@ -3,6 +3,7 @@
 //! It is derived from the state of the machines and links, so it also covers drills. After a fault, and during an
 //! election, a node is in neither state, and no rule applies to it.
 
+use super::quota::usage;
 use super::timeouts::Timeout;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, ProcessId, SECOND, World};
@@ -31,6 +32,13 @@ pub(crate) const fn service_time(world: &World) -> Micros {
     30 * setup.network_latency
         + 120 * setup.disk_latency
         + 2 * setup.timing.heartbeat_ms * MILLISECOND
+}
+
+/// The time in which a leader writes a snapshot on demand. Each chunk is one job of its disk.
+fn snapshot_time(world: &World, group: usize) -> Micros {
+    let writers = world.machines.iter().filter(|_| world.setup.may_omit_snapshots());
+    let state = writers.filter_map(|it| usage(it, group)).map(|it| it.state).max().unwrap_or(0);
+    state / world.setup.sizes.chunk_bytes as u64 * world.setup.disk_latency
 }
 
 /// What a node has published about its replica in a group.
@@ -221,6 +229,7 @@ impl Truth {
             let published = Vec::from_iter(world.machines.iter().map(|it| published(it, group)));
             let committed = log.members();
             let due = recovered + service_time(world) + 2 * world.setup.election() + backoff;
+            let due = due + snapshot_time(world, group);
             let latest = self.sample_members(group, &published, &committed, due);
             for replica in &mut self.groups[group].replicas {
                 replica.timeout.observe(replica.term, now, world.setup.timing);

@@ -38,7 +38,7 @@ pub(crate) struct Quota {
     below_at: [Micros; 2],
 }
 
-fn usage(machine: &Machine, group: usize) -> Option<DiskUsage> {
+pub(super) fn usage(machine: &Machine, group: usize) -> Option<DiskUsage> {
     let node = machine.node()?;
     if group == 0 {
         node.view()?.disk_usage()
