@@ -326,7 +326,7 @@ impl<D: Disk> Space<D> {
         let segment = self.budget.segment_bytes;
         let is_exhausted = self.limit_log(log, exports + borrowed.copy);
         let reusable = file.saturating_sub(pages);
-        let Status { mut room, spare, .. } = self.status;
+        let Status { mut room, mut spare, .. } = self.status;
         let headroom = reusable + ballast + room + spare;
         if !borrowed.reserve && !store.is_blocked() {
             // The estimate charges a page for each row, so it is far too high if rows share their pages.
@@ -348,6 +348,11 @@ impl<D: Disk> Space<D> {
                 }
                 result => result.err().map(|e| e.to_string()),
             };
+            if spare > 0 && self.status.snapshots_on_demand && self.is_ample() {
+                // The spares were just released. The other group may need their space before the next measurement.
+                self.count(borrowed.copy)?;
+                Status { room, spare, .. } = self.status;
+            }
         }
         // A scan can pin three allowances: those of the checkpoint in progress, of the next one, and its own.
         let working = self.shares.store.saturating_sub(pages).min(reusable + ballast + room);
@@ -396,11 +401,15 @@ impl<D: Disk> Space<D> {
         self.quiet_seconds > 0 && log.segments.first().is_some_and(is_unapplied)
     }
 
+    const fn is_ample(&self) -> bool {
+        self.status.room + self.status.spare >= AMPLE_FACTOR * self.sizes.state
+    }
+
     /// Holds the reserve for a checkpoint that needs `cost` new bytes. Only the smallest ballast is required.
     fn refill(&self, ballast: u64, cost: u64, room: &mut u64) -> io::Result<()> {
         let least = self.ballast_min();
         let Sizes { state, live, file, .. } = self.sizes;
-        let is_ample = *room + self.status.spare >= AMPLE_FACTOR * state;
+        let is_ample = self.is_ample();
         let holds_least = is_ample && self.status.snapshots_on_demand;
         let most = (state / 2 * 7).min(self.shares.store).saturating_sub(file);
         let most = if holds_least { 0 } else { most };
