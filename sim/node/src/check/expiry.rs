@@ -82,10 +82,13 @@ impl LogTime {
         // Extending a stall does not delay the write that is in flight.
         let has_committed =
             std::mem::replace(&mut self.committed, group.committed) < group.committed;
+        // A new leader also takes a while to notice that its voters have stalled after their votes.
+        let is_elected = group.replicas.iter().any(|it| it.elected_at >= Some(previous));
         // A sole voter counts the time for which it is suspended.
         if members.voters.len() < 2
             || has_returned
             || has_committed
+            || is_elected
             || group.reconfigured_at >= previous
             || (0..world.machines.len()).any(can_lead)
         {
