@@ -40,7 +40,7 @@ pub fn can_be_asked(runs: &Announcement) -> bool {
     label(runs).is_some() && !runs.0.starts_with("0.1.4+")
 }
 
-/// True if the member's release of Holdfast reports its hashes, and acts on [verdicts](crate::verdict).
+/// True if the member's release of Holdfast reports its hashes, and acts on verdicts.
 #[must_use]
 pub fn reports_hashes(runs: &Announcement) -> bool {
     can_be_asked(runs) && !runs.0.starts_with("0.1.5+")
