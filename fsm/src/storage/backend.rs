@@ -136,7 +136,7 @@ pub(crate) fn file_fault(what: &str, error: &io::Error) -> StoreFault {
     }
 }
 
-/// Every fault that a failed read causes contains this text.
+/// The text of the error that [`unreadable`] returns. A recovery recognizes a failed read by it.
 pub(crate) const UNREADABLE: &str = "a block is unreadable";
 
 /// A block that cannot be read is as lost as one with the wrong content. btrfs and ZFS also report a flipped bit this way.
