@@ -23,7 +23,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: list
@@ -47,13 +47,13 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The compatibility tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       # For Helm and the Kubernetes API server.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -61,13 +61,13 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Cache the released binaries
         if: matrix.part == 'change'
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: target/releases
           key: releases-${{ hashFiles('.ci/released/commits') }}
           restore-keys: releases-
       - name: Cache the crates and the tools
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: |
             /usr/local/cargo/registry
@@ -75,6 +75,9 @@ jobs:
           key: tools-${{ matrix.part }}-${{ hashFiles('Cargo.lock', '.ci/run', '.ci/cross', 'net/scripts/etcd/install') }}
       - if: matrix.part == 'change'
         run: bash .ci/run
+        env:
+          # A night, a manual run and a release fail on a security advisory, and if the database cannot be fetched.
+          FETCH_ADVISORIES: ${{ github.event_name != 'pull_request' && (github.event_name != 'push' || github.ref_type == 'tag') }}
       - if: matrix.part != 'change'
         run: bash .ci/run --turn "$TURN"
         env:

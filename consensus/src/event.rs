@@ -44,6 +44,8 @@ pub enum StepDown {
     WriteStalled,
     /// An entry in its log is corrupt.
     Damaged,
+    /// Its store is corrupt or unreadable, and it has no snapshot to rebuild it from.
+    MissingState,
     /// It is not a voter in the committed configuration.
     Removed,
 }
@@ -59,6 +61,7 @@ impl StepDown {
             Self::NoSpace => "its own write found no space",
             Self::WriteStalled => "its oldest write took too long",
             Self::Damaged => "an entry in its log is corrupt",
+            Self::MissingState => "its store is corrupt or unreadable",
             Self::Removed => "it is no longer a voter",
         }
     }

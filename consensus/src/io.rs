@@ -93,7 +93,7 @@ pub enum Input {
         /// Durable hard state.
         hard: HardState,
         /// Entries that are corrupt.
-        holes: Vec<CorruptEntry>,
+        corrupt: Vec<CorruptEntry>,
     },
     /// A persist ran out of space and wrote nothing. The driver has dropped it, all later persists
     /// and resets, and any pending repair. The core immediately reissues the writes it still needs.
@@ -109,7 +109,7 @@ pub enum Input {
     /// A read found corrupt entries. Contains everything known about them.
     Damaged {
         /// The corrupt entries, ascending.
-        holes: Vec<CorruptEntry>,
+        corrupt: Vec<CorruptEntry>,
     },
     /// The write requested by [`Effect::Repair`] has finished.
     Repaired {

@@ -85,7 +85,7 @@ labels! {
         FetchFailed = "fetch-failed",
         ForwardReply = "forward-reply",
         MalformedAppend = "malformed-append",
-        MessageWhileHeld = "message-while-held",
+        MessageWhileFenced = "message-while-held",
         NoSpaceWhilePoisoned = "no-space-while-poisoned",
         NotForTheCore = "not-for-the-core",
         NumberOutOfRange = "number-out-of-range",

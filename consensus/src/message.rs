@@ -180,6 +180,12 @@ pub enum Message {
         /// The response. Any rejection means "unknown".
         result: Result<Confirmation, Refusal>,
     },
+    /// A leader with snapshots on demand tells its followers which entries no member lacks. They
+    /// keep the later ones. It has no reply, and its loss only delays a compaction.
+    Replicated {
+        /// Every member that can still catch up from the log has stored the entries up to here.
+        through: Index,
+    },
 }
 
 /// The highest index, term, log time or length accepted from a peer. No real cluster reaches it. A
@@ -226,7 +232,8 @@ impl Message {
             | Self::ReadIndex { .. }
             | Self::ReadIndexReply { .. }
             | Self::Confirm { .. }
-            | Self::ConfirmReply { .. } => 0,
+            | Self::ConfirmReply { .. }
+            | Self::Replicated { .. } => 0,
         }
     }
 

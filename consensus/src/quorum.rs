@@ -89,6 +89,17 @@ pub fn missing(membership: &Membership, answered: impl Fn(MemberId) -> bool) -> 
     membership.members().into_iter().filter(|m| membership.is_voter(*m) && !answered(*m)).collect()
 }
 
+/// True if every majority of every voter set has a member for which `is_chosen` is true.
+pub(crate) fn overlaps_every_majority(
+    membership: &Membership,
+    is_chosen: impl Fn(MemberId) -> bool,
+) -> bool {
+    voter_sets(membership).all(|members| {
+        let others = members.iter().filter(|member| !is_chosen(**member)).count();
+        others < majority(members.len())
+    })
+}
+
 /// A text chart with one bar per voter up to its index, followed by the quorum's index.
 #[derive(Clone, Debug)]
 pub struct Picture<'a> {

@@ -105,7 +105,7 @@ pub trait LogReader: Clone + Send + Sync + 'static {
     /// Returns a [`CorruptEntry`] for every index in `from..=to`, with the entry's identity if the log has
     /// it in memory. A log that stores no identities apart from its records reports them all as
     /// unknown.
-    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
+    fn corrupt(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
         (from.0..=to.0).map(|index| CorruptEntry { index: Index(index), known: None }).collect()
     }
     /// Returns the disk space of the log. The driver's thread calls this after each log job, so it
@@ -210,6 +210,8 @@ pub struct Applied {
 pub struct DiskPlan {
     /// The log's share of the budget, in bytes.
     pub log_share: u64,
+    /// What the log may take beyond its share while a follower catches up.
+    pub log_loan: u64,
     /// The size to which the log should shrink, unless the configuration retains more.
     pub log_target: u64,
     /// The estimated bytes that a checkpoint would write.
@@ -350,6 +352,8 @@ pub trait StateMachine: Send + 'static {
     /// Reopens the store after a fault. It may return a lower `last`, and the driver then replays
     /// the missing entries. A machine that rejected a job with [`StoreFault::Full`] before touching
     /// its store need not close it.
+    ///
+    /// The driver also calls this periodically while the machine is behind the start of the log and has no snapshot.
     ///
     /// # Errors
     /// Any store fault; may be tried again.

@@ -320,8 +320,8 @@ pub struct Recovered {
     pub boot: u64,
     /// The corrupt entries in `first..=last`, in ascending order. The identity of `last` is always
     /// known, because a log that cannot verify it is fenced.
-    pub holes: Vec<CorruptEntry>,
+    pub corrupt: Vec<CorruptEntry>,
     /// Why the member is fenced, if its hard state or last entry cannot be verified. A fenced
     /// member neither votes nor acknowledges. Its log rejects writes and serves the reads it can.
-    pub held: Option<String>,
+    pub fenced: Option<String>,
 }

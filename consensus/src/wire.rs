@@ -332,6 +332,9 @@ enum Head {
         #[serde(deserialize_with = "repair::bounded")]
         entries: Vec<repair::RepairEntryHead>,
     },
+    Replicated {
+        through: Index,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -461,6 +464,7 @@ fn head_of(message: &Message) -> Result<Head, FrameError> {
             Head::Confirm { ticket, within }
         }
         Message::ConfirmReply { ticket, ref result } => confirm_reply_head(ticket, result)?,
+        Message::Replicated { through } => Head::Replicated { through },
         Message::Repair { ask, wants } => Head::Repair { ask, wants: repair::checked(wants)? },
         Message::RepairReply { ask, ref entries } => {
             Head::RepairReply { ask, entries: repair::heads(entries)? }
@@ -580,6 +584,7 @@ fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
         Head::ConfirmReply { ticket, result: Err(why) } => {
             Message::ConfirmReply { ticket, result: Err(why) }
         }
+        Head::Replicated { through } => Message::Replicated { through },
         Head::Repair { ask, wants } => Message::Repair { ask, wants: repair::checked(wants)? },
         Head::RepairReply { ask, entries } => {
             Message::RepairReply { ask, entries: repair::entries(entries, rest)? }

@@ -2,6 +2,7 @@
 
 use crate::common::comparison_cases::cluster;
 use crate::world::{SECOND, World, advance, write};
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::fault::StopReason;
 
 /// Stops a member, modifies its state and restarts it.
@@ -22,7 +23,7 @@ fn diverged_replica_stops_and_others_continue() {
         alter(&mut world, node);
         advance(&mut world, 5 * SECOND);
         let why = world.members[node].stopped.clone().expect("it stops");
-        let StopReason::NeedsOperator(why) = why else { panic!("{why}") };
+        let StopReason::NeedsOperator(Problem { message: why, .. }) = why else { panic!("{why}") };
         for other in (0..3).filter(|other| *other != node) {
             assert!(why.contains(&format!("n{} has ", other + 1)), "{why}");
             assert_eq!(world.members[other].stopped, None);

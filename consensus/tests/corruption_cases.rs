@@ -203,7 +203,9 @@ fn sole_voter_rejects_corrupt_log() {
         let (mut log, mut machine) = (member.log.open(), member.machine.open());
         let config = config(MemberId(1));
         let opened = Replica::open(config, 1, &mut log, &mut machine, world.now);
-        assert!(matches!(opened, Err(StopReason::NeedsOperator(why)) if why.contains("copy")));
+        assert!(
+            matches!(opened, Err(StopReason::NeedsOperator(why)) if why.message.contains("copy"))
+        );
     }
 }
 

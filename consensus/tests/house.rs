@@ -49,7 +49,18 @@ const MAY_DEPEND: &[(&str, &[&str])] = &[
     // The one crate of an embedder. Only its features need the simulator and the metadata store.
     (
         "net/embed",
-        &["consensus", "durable", "env", "host", "sim", "fsm", "node", "server", "service"],
+        &[
+            "consensus",
+            "durable",
+            "env",
+            "host",
+            "sim",
+            "fsm",
+            "partitions",
+            "node",
+            "server",
+            "service",
+        ],
     ),
     ("net/explain", &["log", "fsm"]),
     ("net/client", &["consensus", "command", "env", "socket"]),

@@ -12,6 +12,7 @@ mod slowness;
 use crate::common::replica_cases::{cluster, lose_state};
 use crate::world::{MS, SECOND, World, advance, config, write};
 use bytes::Bytes;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::fault::{Refusal, StopReason};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::memory::MemoryLogDisk;
@@ -431,7 +432,7 @@ fn open_rejects_store_ahead_of_log() {
     let mut log = MemoryLogDisk::new().open();
     let mut machine = world.members[1].machine.open();
     let opened = Replica::open(config(MemberId(2)), 1, &mut log, &mut machine, 0);
-    let Err(StopReason::NeedsOperator(text)) = opened.map(|_| ()) else {
+    let Err(StopReason::NeedsOperator(Problem { message: text, .. })) = opened.map(|_| ()) else {
         panic!("a lost log must be detected");
     };
     assert!(text.contains("the store has applied"), "{text}");
@@ -445,7 +446,7 @@ fn open_rejects_gap_without_snapshot() {
     lose_state(&mut world, 0);
     let (mut log, mut machine) = (world.members[0].log.open(), world.members[0].machine.open());
     let opened = Replica::open(config(MemberId(1)), 1, &mut log, &mut machine, 0);
-    let Err(StopReason::NeedsOperator(text)) = opened.map(|_| ()) else {
+    let Err(StopReason::NeedsOperator(Problem { message: text, .. })) = opened.map(|_| ()) else {
         panic!("nothing closes the gap between log and store");
     };
     assert!(text.contains("no verified snapshot"), "{text}");

@@ -243,7 +243,7 @@ fn the_hello_has_its_golden_bytes() {
         term: Term(3),
         durable: LogId::new(3, 100),
         commit: Index(99),
-        forming: Some(vec!["n1".into(), "n2".into()]),
+        initial_members: Some(vec!["n1".into(), "n2".into()]),
         membership: membership(),
         http: "http://127.0.0.1:7600".into(),
         build: "0.1.0".into(),
@@ -253,7 +253,7 @@ fn the_hello_has_its_golden_bytes() {
     let bytes = codec::encode("hello", &hello).expect("a small value");
     assert_eq!(
         hex(&bytes),
-        "010002000000000000006e310100000000000000c100000000000000000000000000000007000000\
+        "020002000000000000006e310100000000000000c100000000000000000000000000000007000000\
 00000000000000000000000002000000000000000300000000000000030000000000000064000000\
 00000000630000000000000001020000000000000002000000000000006e3102000000000000006e\
 32020000000000000001000000000000000200000000000000010000000000000001000000000000\

@@ -59,6 +59,7 @@ fn repair_messages_match_golden_bytes() {
             Message::RepairReply { ask: 7, entries: vec![] },
             "140000000f00000007000000000000000000000000000000",
         ),
+        (Message::Replicated { through: Index(9) }, "0c000000100000000900000000000000"),
     ];
     for (message, golden) in all {
         let body = wire::encode_message(&message).expect("a small message");

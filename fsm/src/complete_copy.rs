@@ -9,32 +9,41 @@ use holdfast_consensus::{Index, SnapshotMeta};
 const STEP_ENTRIES: u64 = 1024;
 const STEP_BYTES: usize = 4 << 20;
 
-/// True if a store that has applied `applied` can reach the end of the log, with the newest snapshot if that is ahead of
-/// it. This reads everything that the store would.
+/// True if a store that has applied `applied` can reach the end of the log. See [`verify_copy`].
 pub(crate) fn has_complete_copy(
     log: &impl LogReader,
     snapshots: &impl SnapshotStore,
     applied: Index,
 ) -> bool {
+    verify_copy(log, snapshots, applied).is_ok()
+}
+
+/// Checks that a store that has applied `applied` can reach the end of the log, with the newest snapshot if that is ahead
+/// of it. This reads everything that the store would.
+pub(crate) fn verify_copy(
+    log: &impl LogReader,
+    snapshots: &impl SnapshotStore,
+    applied: Index,
+) -> Result<(), StoreFault> {
     match snapshots.newest().filter(|snapshot| snapshot.last.index > applied) {
         Some(snapshot) => {
-            is_readable_after(log, snapshot.last.index) && verify_rows(snapshots, &snapshot).is_ok()
+            read_after(log, snapshot.last.index)?;
+            verify_rows(snapshots, &snapshot)
         }
-        None => is_readable_after(log, applied),
+        None => Ok(read_after(log, applied)?),
     }
 }
 
-fn is_readable_after(log: &impl LogReader, mut last: Index) -> bool {
+fn read_after(log: &impl LogReader, mut last: Index) -> Result<(), LogFault> {
     let mut count = STEP_ENTRIES;
     while count > 0 {
         match log.read(last.next(), Index(last.0 + count), STEP_BYTES) {
-            Ok(entries) => last = Index(last.0 + entries.len() as u64),
             // The log rejects a read beyond its end.
             Err(LogFault::Refused(_)) => count /= 2,
-            Err(_) => return false,
+            entries => last = Index(last.0 + entries?.len() as u64),
         }
     }
-    true
+    Ok(())
 }
 
 /// Checks the rows of a snapshot against its digest. Its CRCs do not prove that the sender's rows were intact.

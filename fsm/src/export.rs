@@ -17,7 +17,6 @@ const STEP_BYTES: u64 = 1 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The chunks of an image. Its owner must call [`Export::spool`] while [`Export::must_spool`] is true.
-#[doc(hidden)]
 pub struct Export {
     view: View,
     /// `None` once all of it was read.

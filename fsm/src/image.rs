@@ -92,7 +92,6 @@ impl Image {
     ///
     /// # Errors
     /// The store cannot be read.
-    #[doc(hidden)]
     pub fn measure(&self, footprint: &mut Footprint) -> Result<(), StoreFault> {
         self.reader.scan_from(&[], |key, value| {
             footprint.add(key.len() + value.len());
@@ -121,7 +120,6 @@ impl Image {
     ///
     /// # Errors
     /// As [`Image::omit_key`], or the error of `edit`.
-    #[doc(hidden)]
     pub fn edit_key(
         &mut self,
         key: &[u8],
@@ -165,7 +163,8 @@ impl SnapshotSource for Image {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
         if self.rest.is_empty() {
             let frame = self.next_frame();
-            if let Err(fault @ StoreFault::Untrusted(_)) = &frame {
+            if let Err(fault @ (StoreFault::Untrusted(_) | StoreFault::Unreadable { .. })) = &frame
+            {
                 self.store.gate().fail(fault.clone());
             }
             self.rest = frame?.unwrap_or_default();

@@ -12,7 +12,6 @@ const LOG_ENTRY_BYTES: u64 = 48;
 /// The upper limits of the parts, in bytes. They add up to at most three quarters of the budget, with the overlay
 /// counted twice because a snapshot in progress keeps an older one. The rest is for requests and connections.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct MemoryShares {
     /// Sets the sizes of a small state's overlay and of the steps of a compaction.
     pub unit: usize,
@@ -35,6 +34,7 @@ impl MemoryShares {
     /// with pages that are not read again, so a small state would use all of it.
     pub const LARGE_BUDGET: u64 = 4 << 30;
 
+    /// Divides a memory budget of this many bytes.
     #[must_use]
     pub fn of(budget: u64) -> Self {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX / 2);

@@ -16,7 +16,7 @@ use crate::notice::{Notice, Observer};
 use crate::records::Counts;
 use crate::restore::Restore;
 use crate::storage::backend::Gate;
-use crate::storage::corruption_marker::{DISTRUST_FILE, distrust, read_marker};
+use crate::storage::corruption_marker::{DISTRUST_FILE, Marker, read_marker, suspect};
 use crate::storage::space::{SPOOL_PREFIX, Space};
 use crate::storage::summary::{Summary, SummaryFile};
 use crate::store::{
@@ -33,6 +33,7 @@ use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
 use holdfast_log::disk::tree;
 use holdfast_log::disk::{Disk, Mode};
 use holdfast_log::{Reader, SnapshotFiles};
+use rebuilding::Doubt;
 use std::sync::Arc;
 
 /// Release 0.1.3 may have left this file.
@@ -73,8 +74,16 @@ pub struct Metastore<D: Disk> {
     is_ballast_lent: bool,
     /// False once every store that was set aside is known to be empty.
     has_stale_stores: bool,
-    /// The reason why the file was found corrupt. The file is marked and is not used again.
-    corruption: Option<String>,
+    /// The file was found corrupt while it was in use.
+    corruption: Option<Marker>,
+    /// The file has failed to open. It stays in place until it has a successor.
+    doubt: Option<Doubt>,
+    /// The open store is an empty one in memory, because the file cannot be used.
+    is_standing_in: bool,
+    /// A read of the file has failed. Only a scan shows whether all of it can be read again.
+    needs_scan: bool,
+    /// The store replaced one that was set aside, and no snapshot has replaced it since.
+    is_rebuilt: bool,
     /// The last error occurred before the store was modified, so the store need not be reopened.
     can_skip_reopen: bool,
     /// The newest entry type that it applies.
@@ -111,6 +120,15 @@ impl<D: Disk> Metastore<D> {
     /// # Errors
     /// [`OpenError`].
     pub fn open(disk: D, options: StoreOptions) -> Result<Self, OpenError> {
+        Self::open_with(disk, options, |machine| machine.open_file(None))
+    }
+
+    /// Like [`Self::open`], with `open` in place of opening the file.
+    fn open_with(
+        disk: D,
+        options: StoreOptions,
+        open: impl FnOnce(&mut Self) -> Result<(), OpenError>,
+    ) -> Result<Self, OpenError> {
         let present = store_exists(&disk)?;
         if !present {
             disk.make_dir(STORE_DIR).map_err(|e| disk_fault("make the store's directory", &e))?;
@@ -120,7 +138,7 @@ impl<D: Disk> Metastore<D> {
         let mut machine = Self::closed(disk, options);
         (machine.space, machine.must_recreate) = (space, !present);
         machine.corruption = read_marker(&machine.disk)?;
-        machine.open_file(None)?;
+        open(&mut machine)?;
         // Clean up last, so that a rejected directory stays unmodified.
         remove_leftovers(&machine.disk, &[RESTORE_PREFIX, SPOOL_PREFIX])?;
         machine.configure_space(|_| {});
@@ -147,6 +165,10 @@ impl<D: Disk> Metastore<D> {
             is_ballast_lent: false,
             has_stale_stores: true,
             corruption: None,
+            doubt: None,
+            is_standing_in: false,
+            needs_scan: false,
+            is_rebuilt: false,
             can_skip_reopen: false,
             newest_type: kind::NEWEST,
             chunk_bytes: SNAPSHOT_CHUNK_MAX,
@@ -162,6 +184,7 @@ impl<D: Disk> Metastore<D> {
         self.checkpointing.set_store(&store);
         self.compacting.on_opened(&store);
         self.space.iter_mut().for_each(Space::invalidate);
+        self.slot.set_rebuilt(self.is_rebuilt || self.is_standing_in);
         self.slot.install(store);
     }
 
@@ -173,17 +196,23 @@ impl<D: Disk> Metastore<D> {
     pub fn look(disk: D, options: StoreOptions) -> Result<Self, OpenError> {
         let found = match store_exists(&disk)? {
             true => Some(match read_marker(&disk)? {
-                Some(why) => Err(OpenError::Untrusted(why)),
+                Some(marker) => Err(OpenError::Untrusted(marker.why)),
                 None => Store::open_read_only(&disk, STORE_FILE, &options),
             }),
             false => None,
         };
+        let mut doubt = None;
         let (store, header) = match found {
             Some(Ok(found)) => found,
-            None | Some(Err(OpenError::Untrusted(_))) => Store::in_memory(&options)?,
+            None => Store::in_memory(&options)?,
+            Some(Err(error @ (OpenError::Untrusted(_) | OpenError::Unreadable(_)))) => {
+                doubt = Some(Doubt::new(error.into()));
+                Store::in_memory(&options)?
+            }
             Some(Err(error)) => return Err(error),
         };
         let mut machine = Self::closed(disk, options);
+        machine.doubt = doubt;
         machine.install(store, header);
         Ok(machine)
     }
@@ -198,7 +227,7 @@ impl<D: Disk> Metastore<D> {
             return Ok(None);
         }
         match read_marker(disk)? {
-            Some(why) => Err(OpenError::Untrusted(why)),
+            Some(marker) => Err(OpenError::Untrusted(marker.why)),
             None => Store::inspect(disk, STORE_FILE, options).map(Some),
         }
     }
@@ -209,7 +238,6 @@ impl<D: Disk> Metastore<D> {
     }
 
     /// Cuts snapshots into smaller chunks, so that a small simulated state has many.
-    #[doc(hidden)]
     pub fn limit_chunks(&mut self, bytes: usize) {
         self.chunk_bytes = bytes.clamp(1, SNAPSHOT_CHUNK_MAX);
     }
@@ -221,7 +249,6 @@ impl<D: Disk> Metastore<D> {
     }
 
     /// Calls `wake` after entries are applied with revision history on. It must not block.
-    #[doc(hidden)]
     pub fn on_revision(&mut self, wake: impl Fn() + Send + Sync + 'static) {
         self.on_revision = Some(Box::new(wake));
     }
@@ -229,6 +256,7 @@ impl<D: Disk> Metastore<D> {
     /// Records that this store replaced one that was set aside. The deletion guard does not trust
     /// it until a snapshot replaces it or the node restarts.
     pub(crate) fn mark_rebuilt(&mut self) {
+        self.is_rebuilt = true;
         self.slot.set_rebuilt(true);
     }
 
@@ -259,20 +287,29 @@ impl<D: Disk> Metastore<D> {
         if self.must_recreate {
             self.replace_with_empty()?;
         }
-        if let Some(why) = &self.corruption {
-            return Err(OpenError::Untrusted(why.clone()));
+        if let Some(marker) = self.binding_marker() {
+            return Err(OpenError::Untrusted(marker.why.clone()));
         }
         self.compact_in_place()?;
         let (disk, spare) = (&self.disk, self.ballast());
-        if summary.is_none() && self.space.is_some() {
+        let needs_scan = self.needs_scan || self.doubt.is_some();
+        if summary.is_none() && self.space.is_some() && !needs_scan {
             summary = Summary::read(disk, &*open_existing(disk, STORE_FILE, Mode::Read)?.0);
         }
         let (store, header) =
             Store::open(disk, STORE_FILE, &self.options, spare, summary, &mut self.sync_failed)?;
+        if self.corruption.is_some() {
+            // The pages have just been verified. The marker may be about the records in them.
+            store.read().verify()?;
+            self.clear_corruption_marker()?;
+        }
         self.keep_summary(&store);
         // Otherwise a crash could lose the directory entry, and with it a completed checkpoint.
         sync_dir(&self.disk)?;
         self.history = Source::of(&store.read()).head(&header)?.unwrap_or_default();
+        self.doubt = None;
+        self.is_standing_in = false;
+        self.needs_scan = false;
         self.install(store, header);
         Ok(())
     }
@@ -304,8 +341,8 @@ impl<D: Disk> Metastore<D> {
         self.clear_corruption_marker()
     }
 
-    /// Removes the corruption marker after the file was replaced. If a crash leaves the marker in
-    /// place, the intact store is only rebuilt again.
+    /// Removes the corruption marker after the file was replaced or verified. If a crash leaves the marker in
+    /// place, the intact store is only rebuilt or verified again.
     fn clear_corruption_marker(&mut self) -> Result<(), StoreFault> {
         match self.corruption.take() {
             Some(_) => remove(&self.disk, DISTRUST_FILE),
@@ -338,11 +375,11 @@ impl<D: Disk> Metastore<D> {
             if let StoreFault::Untrusted(why) = fault {
                 // If the marker cannot be written, this run still stops using the file. The next
                 // start must then detect the corruption again.
-                let marked = distrust(&self.disk, why);
-                self.corruption.get_or_insert_with(|| match marked {
+                let why = match suspect(&self.disk, why) {
                     Ok(()) => why.clone(),
                     Err(e) => format!("{why}; the corruption marker cannot be written: {e}"),
-                });
+                };
+                self.corruption.get_or_insert(Marker { why, is_final: false });
             }
         }
         result
@@ -451,6 +488,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         let unapplied = self.unapplied(entries)?;
         reject_unknown_types(&unapplied, self.newest_type)?;
         if !unapplied.is_empty() {
+            self.end_stand_in()?;
             replies.extend(self.apply_entries(&unapplied)?);
         }
         self.skipped += (entries.len() - unapplied.len()) as u64;
@@ -481,7 +519,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
     fn confirm(view: &View, question: &Bytes) -> Option<(Index, Bytes)> {
         match question.strip_prefix(admission::EXEMPTION_QUERY) {
             Some(command) => admission::exempt(view, &question.slice_ref(command)),
-            None => crate::guard::inquiry::answer(view, question),
+            None => holdfast_partitions::guard::inquiry::answer(view, question),
         }
     }
 
@@ -535,6 +573,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
                 meta.cluster, meta.epoch, meta.group, options.cluster, options.epoch, options.group,
             )));
         }
+        self.check_successor(meta.last.index)?;
         self.abandon_compaction()?;
         remove_leftovers(&self.disk, &[RESTORE_PREFIX])?;
         self.restores += 1;
@@ -570,13 +609,15 @@ impl<D: Disk> StateMachine for Metastore<D> {
         let cause = StoreFault::Poisoned { detail: "it is being replaced".to_owned() };
         self.slot.close(self.header.last.index, cause);
         self.abandon();
+        self.give_up_file()?;
         self.disk
             .rename(&path, STORE_FILE)
             .map_err(|e| disk_fault(&format!("rename {path}"), &e))?;
         (self.must_recreate, self.sync_failed) = (false, false);
         self.restoring = None;
         self.clear_corruption_marker()?;
-        self.slot.set_rebuilt(false);
+        self.is_rebuilt = false;
+        self.needs_scan = false;
         self.open_file(Some(summary))?;
         self.is_ballast_lent = false;
         self.with_store(|this, store| this.update_space(store))?;
@@ -626,6 +667,7 @@ impl<D: Disk> StateMachine for Metastore<D> {
         if (std::mem::take(&mut self.can_skip_reopen) || restore_lacked_space)
             && !self.must_recreate
             && !self.sync_failed
+            && self.doubt.is_none()
             && self.slot.store().is_ok()
         {
             // A store that rejects entries gets no space until it notices that its checkpoint has
@@ -633,9 +675,10 @@ impl<D: Disk> StateMachine for Metastore<D> {
             self.poll_checkpoint();
             return Ok(self.status());
         }
+        self.needs_scan |= matches!(self.slot.store(), Err(StoreFault::Unreadable { .. }));
         let cause = StoreFault::Poisoned { detail: "it is being reopened".to_owned() };
         self.slot.close(self.header.last.index, cause);
-        self.reopen_or_rebuild()?;
+        self.reopen_or_stand_in()?;
         Ok(self.status())
     }
 }

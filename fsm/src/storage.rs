@@ -190,6 +190,11 @@ impl<M: Meta> Engine<M> {
         *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
     }
 
+    /// Verifies a part of the file on the device. Returns the offset after it, or `None` at the end of the file.
+    pub(crate) fn scrub(&self, offset: u64, bytes: u64) -> Result<Option<u64>, StoreFault> {
+        self.file.io.scrub(offset, bytes).map_err(|e| backend::file_fault("scrub the store", &e))
+    }
+
     pub(crate) fn gate(&self) -> &Arc<Gate> {
         &self.file.gate
     }

@@ -102,6 +102,9 @@ pub enum OpenError {
     /// It is internally inconsistent and must not be used.
     #[error("the store {STORE_FILE} cannot be trusted: {0}")]
     Untrusted(String),
+    /// A read of its file failed.
+    #[error("the store {STORE_FILE} cannot be read: {0}")]
+    Unreadable(String),
     /// The disk failed.
     #[error(transparent)]
     Disk(StoreFault),
@@ -111,6 +114,7 @@ impl From<OpenError> for StoreFault {
     fn from(error: OpenError) -> Self {
         match error {
             OpenError::Disk(fault) => fault,
+            OpenError::Unreadable(detail) => Self::Unreadable { detail },
             other => Self::Untrusted(other.to_string()),
         }
     }
@@ -120,6 +124,7 @@ impl From<StoreFault> for OpenError {
     fn from(fault: StoreFault) -> Self {
         match fault {
             StoreFault::Untrusted(why) => Self::Untrusted(why),
+            StoreFault::Unreadable { detail } => Self::Unreadable(detail),
             other => Self::Disk(other),
         }
     }

@@ -8,9 +8,10 @@ use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_fsm::explain::{Configured, End, Stage, explain};
 use holdfast_fsm::records::VolumeId;
-use holdfast_fsm::start::StoreFacts;
-use holdfast_fsm::{PartitionStorage, Plan, StoreOptions};
+use holdfast_fsm::startup::decision::StoreFacts;
+use holdfast_fsm::{Plan, StoreOptions};
 use holdfast_log::MemDisk;
+use holdfast_partitions::plane::PartitionStorage;
 
 fn without(files: &Files, prefix: &str) -> Files {
     files
@@ -139,5 +140,5 @@ fn explain_infers_configuration_from_directory() {
     let End::Refused { by: Stage::Home, why } = explained.end else {
         panic!("{:?}", explained.end)
     };
-    assert!(why.contains("`n1`") && why.contains("`n7`"), "{why}");
+    assert!(why.message.contains("`n1`") && why.message.contains("`n7`"), "{why}");
 }

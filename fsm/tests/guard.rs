@@ -9,13 +9,14 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::{Contact, StateMachine};
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
-use holdfast_fsm::guard::{AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Evidence, Guard, Keep, Permit};
-use holdfast_fsm::guard::{Proof, RuntimeStatus, Verdict, inquiry, local};
 use holdfast_fsm::records::{CopyStamp, Stamp, VolumeId};
 use holdfast_fsm::snapshot::{Parser, Part};
+use holdfast_fsm::view::ClaimRows;
 use holdfast_fsm::{Metastore, Trust, View, WalkStep};
 use holdfast_log::MemDisk;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
+use holdfast_partitions::guard::{AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Guard, Keep, Permit};
+use holdfast_partitions::guard::{Proof, RuntimeStatus, Verdict, inquiry, local};
 
 type Machine = Metastore<MemDisk>;
 /// An expected result code, and the change that causes it.
@@ -410,11 +411,11 @@ fn tombstone_must_match_stamp_and_epoch() {
     let (machine, copy) = deleted();
     let claim = Claim::Gone(copy.topic.clone());
     let evidence = machine.view().evidence(&claim).unwrap();
-    assert_eq!(local::judge(&claim, &evidence), Ok(Verdict::Gone { deleted_at: 3 }));
-    let keep = |change: fn(&mut Evidence)| {
+    assert_eq!(local::judge(&claim, &evidence.clone().into()), Ok(Verdict::Gone { deleted_at: 3 }));
+    let keep = |change: fn(&mut ClaimRows)| {
         let mut changed = evidence.clone();
         change(&mut changed);
-        local::judge(&claim, &changed).unwrap_err().code()
+        local::judge(&claim, &changed.into()).unwrap_err().code()
     };
     assert_eq!(keep(|e| e.tombstones.clear()), "unknown");
     assert_eq!(keep(|e| e.tombstones[0].stamp.epoch = 5), "unknown", "of another stamp");
@@ -424,14 +425,15 @@ fn tombstone_must_match_stamp_and_epoch() {
     let mut both = evidence;
     let (live, _) = placed();
     both.topic = live.view().topic("a").unwrap().value;
-    let verdict = local::judge(&claim, &both);
+    let verdict = local::judge(&claim, &both.into());
     assert_eq!(verdict, Ok(Verdict::Live { incarnation: 1 }), "a live topic overrides a tombstone");
 }
 
 /// A store that replaced a corrupt one may lack rows that only the corrupt one had.
 #[test]
 fn rebuilt_store_gives_no_permit_until_snapshot_install() {
-    use holdfast_fsm::start::{Plan, start};
+    use holdfast_fsm::Plan;
+    use holdfast_fsm::start;
     use holdfast_log::{DataDir, HomeOptions, LogOptions};
     let disk = MemDisk::new();
     let options = HomeOptions {

@@ -10,7 +10,7 @@ use holdfast_fsm::backup::{BackupError, last_state};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_log::restore::install_snapshot;
-use holdfast_log::{HomeOptions, LogOptions, MemDisk, Overlay};
+use holdfast_log::{HomeError, HomeOptions, LogOptions, MemDisk, Overlay};
 use std::collections::BTreeSet;
 
 /// The last entry of a deposed leader, which has committed only its first one.
@@ -58,12 +58,29 @@ fn a_failed_read_of_the_only_copy_is_told_from_corruption() {
     let disk = MemDisk::from_files(files.clone());
     disk.fail_after(Op::Read, STORE_FILE, 1);
     let error = read_last_entry(&disk, true).unwrap_err();
-    assert!(error.is_failed_read(), "{error}");
+    assert!(matches!(error, BackupError::Home(HomeError::Disk(_))), "{error:?}");
     assert_eq!(last_entry(&disk, true), Some(SNAPSHOT));
 
     files.get_mut(STORE_FILE).unwrap().fill(1);
     let error = read_last_entry(&MemDisk::from_files(files), true).unwrap_err();
-    assert!(!error.is_failed_read(), "{error}");
+    assert!(matches!(error, BackupError::Refused(_)), "{error:?}");
+}
+
+#[test]
+fn a_failed_read_of_a_fenced_store_is_no_accepted_loss() {
+    let mut files = interrupted_installs().pop().unwrap().files();
+    files.retain(|path, _| !path.ends_with(".snap"));
+    let mut failures = 0;
+    for successes in 0..40 {
+        let disk = MemDisk::from_files(files.clone());
+        holdfast_log::home::fence(&disk, "it was rolled back").unwrap();
+        disk.fail_after(Op::Read, STORE_FILE, successes);
+        match last_entry(&disk, true) {
+            Some(last) => assert_eq!(last, SNAPSHOT, "after {successes} reads"),
+            None => failures += 1,
+        }
+    }
+    assert!(failures > 0);
 }
 
 #[test]

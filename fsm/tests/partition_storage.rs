@@ -6,13 +6,13 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{MemberId, Term};
-use holdfast_fsm::guard::{Claim, Guard, Keep, Permit};
-use holdfast_fsm::plane::{Cursor, PartitionStorage, Place, PlaneError};
 use holdfast_fsm::records::{CopyStamp, Stamp, VolumeId};
 use holdfast_fsm::{Metastore, View};
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::{MemDisk, RealDisk};
+use holdfast_partitions::guard::{Claim, Guard, Keep, Permit};
+use holdfast_partitions::plane::{Cursor, PartitionStorage, Place, PlaneError};
 
 type Machine = Metastore<MemDisk>;
 
@@ -445,7 +445,7 @@ fn discard_is_durable_before_it_returns() {
     let after = reopen_after_power_loss(&disk);
     let note = after.trashed().unwrap().remove(0).reason.unwrap();
     assert_eq!((note.count, note.content.as_slice()), (2, b"two".as_slice()));
-    let large = vec![0; holdfast_fsm::plane::DISCARD_MAX + 1];
+    let large = vec![0; holdfast_partitions::plane::DISCARD_MAX + 1];
     assert_eq!(after.discard(gone(), &view, &copy.topic, 1, &large).unwrap_err().code(), "disk");
 }
 
@@ -462,7 +462,7 @@ fn foreign_or_unowned_storage_is_rejected_unmodified() {
     let rejected = |cluster, node| {
         let error = PartitionStorage::open(disk.clone(), cluster, node, VolumeId(5)).unwrap_err();
         assert!(
-            matches!(&error, PlaneError::Foreign(text) if text.contains("nothing was changed"))
+            matches!(&error, PlaneError::Foreign(why) if why.message.contains("nothing was changed"))
         );
         assert_eq!(disk.files(), before);
     };
@@ -478,7 +478,10 @@ fn foreign_or_unowned_storage_is_rejected_unmodified() {
     ));
     disk.unlink("data/volume").unwrap();
     let unowned = PartitionStorage::open(disk.clone(), CLUSTER, "n1", VolumeId(5)).unwrap_err();
-    assert!(matches!(&unowned, PlaneError::Foreign(text) if text.contains("missing")), "{unowned}");
+    assert!(
+        matches!(&unowned, PlaneError::Foreign(why) if why.message.contains("missing")),
+        "{unowned}"
+    );
 }
 
 #[test]

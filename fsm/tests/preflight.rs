@@ -7,9 +7,10 @@ use holdfast_consensus::{ClusterId, MemberId, Membership};
 use holdfast_fsm::explain::{Configured, End, Stage, explain};
 use holdfast_fsm::records::VolumeId;
 use holdfast_fsm::startup::{Directory, Partitions, preflight};
-use holdfast_fsm::{Metastore, PartitionStorage, StoreOptions};
+use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::{DataDir, HomeOptions, IdentityState, LogOptions, MemDisk, MemFile, RealDisk};
+use holdfast_partitions::plane::PartitionStorage;
 use std::io;
 
 /// A disk on which some paths belong to another user.
@@ -105,6 +106,7 @@ fn rejection<D: Disk>(disk: &D, below: &MemDisk, what: &str) -> String {
     let before = below.files();
     let explained = explain(disk, &configured()).expect("it can be read");
     let End::Refused { by, why } = explained.end else { panic!("{what}: {:?}", explained.end) };
+    let why = why.message;
     for _ in 0..2 {
         let (part, error) = preflight::open(disk.clone(), &home_options(), options_of)
             .err()

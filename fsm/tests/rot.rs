@@ -6,10 +6,11 @@ use crate::common::rot::{APPLIED, Detection, FILE, digests, read, store, untrust
 use crate::common::*;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
-use holdfast_fsm::start::{StoreFacts, facts};
+use holdfast_fsm::startup::decision::StoreFacts;
+use holdfast_fsm::startup::open::facts;
 use holdfast_fsm::{DISTRUST_FILE, Metastore, OpenError, ReadError, StoreOptions};
 use holdfast_log::MemDisk;
-use holdfast_log::disk::Disk;
+use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::LoseAll;
 
 /// Changes a byte in every copy of the values of the script, live and old.
@@ -24,7 +25,7 @@ fn flip_values(disk: &MemDisk) {
 }
 
 #[test]
-fn corruption_found_in_use_marks_file_permanently() {
+fn corruption_found_in_use_marks_file_across_restarts() {
     let (files, all) = store();
     let disk = MemDisk::from_files(files);
     let uncached = StoreOptions { cache_bytes: 0, ..options() };
@@ -52,6 +53,47 @@ fn corruption_found_in_use_marks_file_permanently() {
     assert!(!disk.files().contains_key(DISTRUST_FILE));
     feed(&mut machine, &all, 20);
     assert_eq!(machine.applied().digest, digests(&all)[1]);
+}
+
+#[test]
+fn marked_file_is_used_again_only_once_all_of_it_verifies() {
+    let disk = MemDisk::from_files(store().0);
+    let uncached = StoreOptions { cache_bytes: 0, ..options() };
+    let mut machine = Metastore::open(disk.clone(), uncached).expect("opens");
+    let expected = machine.applied();
+    let intact = disk.files()[FILE].clone();
+    flip_values(&disk);
+    assert!(machine.view().verify_digest().is_err());
+    assert!(untrusted(machine.begin_checkpoint(), "an idle checkpoint").is_err());
+    for _ in 0..3 {
+        assert!(untrusted(machine.reopen(), "reopen").is_err());
+    }
+    // The storage returns the right bytes again.
+    disk.open(FILE, Mode::Write).and_then(|file| file.write_at(0, &intact)).expect("written");
+    assert_eq!(machine.reopen(), Ok(expected));
+    assert!(!disk.files().contains_key(DISTRUST_FILE));
+}
+
+fn scrub(machine: &Metastore<MemDisk>) -> Result<(), ReadError> {
+    let mut offset = 0;
+    while let Some(next) = machine.view().scrub(offset)? {
+        offset = next;
+    }
+    Ok(())
+}
+
+#[test]
+fn scrub_finds_a_flipped_bit_that_the_cache_hides() {
+    let disk = MemDisk::new();
+    let mut machine = open(&disk);
+    apply_one(&mut machine, None, &put("key", &"v".repeat(1000)));
+    machine.checkpoint().expect("checkpoints");
+    assert_eq!(scrub(&machine), Ok(()));
+    machine.view().verify_digest().expect("it is intact");
+    flip_values(&disk);
+    machine.view().verify_digest().expect("the cache is intact");
+    let found = scrub(&machine);
+    assert!(matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
 }
 
 #[test]

@@ -3,10 +3,14 @@
 
 use crate::common::start::{formed, history, persist, start_with_reserve, try_start};
 use crate::common::{apply_one, entry, fresh, open, put, restore, run, snapshot};
+use holdfast_consensus::Entries;
+use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
 use holdfast_consensus::{Body, Index, MemberId, Membership};
+use holdfast_fsm::Started;
 use holdfast_fsm::backup::{Footprint, RedundantFiles, write_snapshot};
 use holdfast_fsm::store::STORE_FILE;
+use holdfast_fsm::{DISTRUST_FILE, Plan, distrust};
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::restore::catch_up;
@@ -123,9 +127,9 @@ fn a_store_without_standing_snapshots_asks_for_a_scan_once_as_much_was_applied()
         store.apply(&first, &mut Vec::new()).unwrap();
         let value = "v".repeat(1000);
         (0..3).for_each(|_| drop(apply_one(&mut store, None, &put("key", &value))));
-        assert_eq!(store.view().is_scan_due(), is_scanned);
+        assert_eq!(store.view().is_scrub_due(), is_scanned);
         drop(store.view().walk().unwrap());
-        assert!(!store.view().is_scan_due());
+        assert!(!store.view().is_scrub_due());
     }
 }
 
@@ -169,30 +173,101 @@ fn a_corrupt_store_gives_its_space_to_a_rebuild_only_if_that_copy_verifies() {
     }
 }
 
-#[test]
-fn an_idle_store_is_rebuilt_after_each_read_error() {
-    let disk = formed();
-    let mut started = start_with_reserve(&disk);
+/// A running member whose log starts at its first entry, with the entries that it has applied.
+fn young_member(disk: &MemDisk) -> (Started<MemDisk>, Entries) {
+    let mut started = start_with_reserve(disk);
     let entries = history(10);
     persist(&mut started, &entries.starting_at(Index(2)));
-    let expected = started.store.apply(&entries, &mut Vec::new()).unwrap().digest;
-    for _ in 0..3 {
-        started.store.checkpoint().unwrap();
-        disk.fail_after(Op::Read, STORE_FILE, 2);
-        assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
-        assert_eq!(started.store.apply(&entries, &mut Vec::new()).unwrap().digest, expected);
-    }
-    started.store.make_room();
-    let is_kept = |(path, bytes): &(String, Vec<u8>)| path.contains("stale-") && !bytes.is_empty();
-    assert_eq!(disk.files().into_iter().filter(is_kept).count(), 1);
+    started.store.apply(&entries, &mut Vec::new()).expect("the disk works");
+    started.store.checkpoint().expect("the disk works");
+    (started, entries)
+}
+
+fn stale_stores(disk: &MemDisk) -> usize {
+    disk.files().keys().filter(|path| path.contains("stale-")).count()
 }
 
 #[test]
-fn a_store_without_a_reserve_is_rebuilt_after_a_read_error_too() {
-    let disk = member();
-    let mut started = try_start(&disk).unwrap();
-    disk.fail_after(Op::Read, STORE_FILE, 2);
+fn a_store_is_used_again_after_a_failed_read() {
+    let disk = formed();
+    let (mut started, entries) = young_member(&disk);
+    let expected = started.store.applied();
+    for _ in 0..3 {
+        disk.fail_after(Op::Read, STORE_FILE, 2);
+        assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
+        let replayed = started.store.apply(&entries, &mut Vec::new());
+        assert!(matches!(replayed, Err(StoreFault::Unreadable { .. })), "{replayed:?}");
+        assert_eq!(started.store.reopen().unwrap(), expected);
+    }
+    assert_eq!(stale_stores(&disk), 0);
+    assert!(!disk.files().contains_key(DISTRUST_FILE));
+}
+
+#[test]
+fn a_store_that_stays_unreadable_is_rebuilt_from_the_log() {
+    let disk = formed();
+    let (mut started, entries) = young_member(&disk);
+    let expected = started.store.applied().digest;
+    let rebuilt = (0..20).find_map(|_| {
+        disk.fail_next(Op::Read, STORE_FILE);
+        disk.fail_next(Op::Read, STORE_FILE);
+        started.store.reopen().unwrap();
+        disk.clear_failures();
+        started.store.apply(&entries, &mut Vec::new()).ok()
+    });
+    assert_eq!(rebuilt.map(|it| it.digest), Some(expected));
+    assert_eq!(stale_stores(&disk), 1);
+}
+
+#[test]
+fn a_corrupt_store_is_not_given_up_for_a_corrupt_log() {
+    let disk = formed();
+    let (mut started, entries) = young_member(&disk);
+    disk.zero(STORE_FILE, 0..4096).unwrap();
+    let log = newest(&disk, |path| path.starts_with("log/0"));
+    let at = disk.files()[&log].windows(2).rposition(|window| window == b"k7").unwrap();
+    disk.flip_bit(&log, at as u64, 0).unwrap();
     assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
+    let replayed = started.store.apply(&entries, &mut Vec::new());
+    assert!(matches!(replayed, Err(StoreFault::Log(_))), "{replayed:?}");
+    assert_eq!(stale_stores(&disk), 0);
+}
+
+#[test]
+fn a_checkpoint_that_a_crash_has_cut_short_is_no_corruption_for_the_scrub() {
+    for writes in 0..12 {
+        let disk = formed();
+        let (mut started, _) = young_member(&disk);
+        // These checkpoints leave free blocks, whose checksums are in the summary.
+        let entries = history(40);
+        persist(&mut started, &entries.starting_at(Index(11)));
+        for count in [20, 30] {
+            started.store.apply(&entries.take(count), &mut Vec::new()).unwrap();
+            started.store.checkpoint().unwrap();
+        }
+        started.store.apply(&entries, &mut Vec::new()).unwrap();
+        disk.fail_after(Op::Write, STORE_FILE, writes);
+        let is_complete = started.store.checkpoint().is_ok();
+        drop(started);
+        let started = start_with_reserve(&disk.kill());
+        let mut offset = Some(0);
+        while let Some(at) = offset {
+            let next = started.store.view().scrub(at);
+            offset = next.unwrap_or_else(|why| panic!("{writes} writes, {is_complete}: {why}"));
+        }
+    }
+}
+
+#[test]
+fn a_store_that_has_diverged_is_never_used_again() {
+    let disk = member();
+    distrust(&disk, "the others differ").unwrap();
+    corrupt_entry(&disk);
+    let mut started = try_start(&disk).unwrap();
+    assert!(matches!(started.plan, Plan::Keep { .. }), "{:?}", started.plan);
+    for _ in 0..3 {
+        assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
+    }
 }
 
 #[test]

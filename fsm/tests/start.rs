@@ -7,7 +7,7 @@ use holdfast_consensus::traits::{
     LogStore, SnapshotSink, SnapshotSource, SnapshotStore, StateMachine,
 };
 use holdfast_consensus::{Index, LogId};
-use holdfast_fsm::start::Refused;
+use holdfast_fsm::startup::decision::Refused;
 use holdfast_fsm::{Plan, StartError, start};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, RandomLoss};
@@ -144,7 +144,7 @@ fn fenced_member_opens_store_read_only() {
     let before = disk.files();
     let started = try_start(&disk).expect("a fenced member starts");
     assert!(matches!(started.plan, Plan::Look { .. }), "{:?}", started.plan);
-    assert!(started.log.recovered().held.is_some());
+    assert!(started.log.recovered().fenced.is_some());
     let applied = started.store.applied();
     assert_eq!((applied.last.index, applied.durable.index), (Index(30), Index(30)));
     let row = started.store.view().kv_get(b"k7").expect("readable").value;

@@ -105,13 +105,13 @@ fn a_bit_that_flipped_while_the_store_was_closed_is_not_served() {
 }
 
 #[test]
-fn an_unreadable_block_is_corruption() {
+fn an_unreadable_block_closes_the_store() {
     let disk = MemDisk::new();
     drop(filled(&disk));
     let mut store = open(&disk).unwrap();
     disk.fail_next(Op::Read, STORE_FILE);
     let found = store.view().kv_get(b"1500-marked");
-    assert!(matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
+    assert!(matches!(found, Err(ReadError::Store(StoreFault::Unreadable { .. }))), "{found:?}");
     store.make_room();
     assert!(
         store.check_open().is_err(),
@@ -120,7 +120,7 @@ fn an_unreadable_block_is_corruption() {
     drop(store);
     disk.unlink(SUMMARY).unwrap();
     disk.fail_after(Op::Read, STORE_FILE, 2);
-    assert!(matches!(open(&disk), Err(OpenError::Untrusted(_))));
+    assert!(matches!(open(&disk), Err(OpenError::Unreadable(_))));
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub fn entries(mut data: &[u8]) -> Vec<(u8, Entry)> {
     all
 }
 
-/// Decodes and encodes a command of one of the types in [`kind::ADDED`].
+/// Decodes and encodes a command of a type after [`kind::STREAM`].
 fn encode_again(command: &[u8]) -> Option<Bytes> {
     let envelope = Envelope::open(command).ok().filter(|it| it.session.is_none())?;
     let request = envelope.request?;

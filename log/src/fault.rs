@@ -50,11 +50,10 @@ pub(crate) fn create_fault(operation: &str, error: &io::Error) -> LogFault {
     }
 }
 
-/// The remedy in every error about corruption.
-pub const REMEDY: &str = "nothing was changed; look at it with `holdfast log verify`, then repair the disk or put the \
-    data directory back in its latest state, never an older copy. If that is not possible and a \
-    majority of the other members is running, replace this member with an empty node (`holdfast \
-    cluster replace`), after you set its Raft state aside";
+/// The words for [`Remedy::VerifyLog`](holdfast_consensus::fault::Remedy::VerifyLog), in every error about corruption.
+pub(crate) const REMEDY: &str = "nothing was changed; repair the disk or put the data directory back in its latest \
+    state, never an older copy. If that is not possible, and a majority of the other members is running, replace this \
+    member with an empty node";
 
 /// Formats the reason for fencing: the position, the recovery rule and the remedy.
 pub(crate) fn fence_reason(path: &str, offset: u64, row: &str, why: &str) -> String {

@@ -19,7 +19,7 @@ fn three() -> Membership {
 
 fn rejection(result: Result<DataDir<MemDisk>, HomeError>) -> String {
     match result.err().expect("must be rejected") {
-        HomeError::Refused(text) => text,
+        HomeError::Refused(problem) => problem.message,
         other => panic!("{other:?}"),
     }
 }
@@ -129,7 +129,7 @@ fn missing_log_is_rejected_and_not_recreated() {
     assert!(
         text.contains("gone")
             && text.contains("put back the data directory")
-            && text.contains("cluster replace"),
+            && text.contains("replace this member"),
         "{text}"
     );
     assert_eq!(disk.files(), files);
@@ -205,8 +205,8 @@ fn open_reports_a_corrupt_entry() {
     let disk = corrupt_dir(false);
     let mut dir = open(&disk).unwrap();
     let found = dir.log().recovered();
-    assert_eq!((found.held, found.last), (None, LogId::new(1, 1)));
-    assert_eq!(found.holes.iter().map(|h| h.index.0).collect::<Vec<_>>(), [1]);
+    assert_eq!((found.fenced, found.last), (None, LogId::new(1, 1)));
+    assert_eq!(found.corrupt.iter().map(|h| h.index.0).collect::<Vec<_>>(), [1]);
     assert!(dir.is_formed());
 }
 
@@ -216,11 +216,11 @@ fn fenced_directory_opens_read_only() {
     let before = disk.files();
     let mut dir = open(&disk).unwrap();
     let found = dir.log().recovered();
-    assert!(found.held.is_some() && dir.is_formed());
+    assert!(found.fenced.is_some() && dir.is_formed());
     let append = Entries::default();
     let write = Persist { seq: Seq(1), truncate_from: None, append, hard: None };
-    assert!(matches!(dir.log().persist(&[write]), Err(LogFault::Held { .. })));
-    assert!(matches!(dir.log().watermark(Index(1)), Err(LogFault::Held { .. })));
+    assert!(matches!(dir.log().persist(&[write]), Err(LogFault::Fenced { .. })));
+    assert!(matches!(dir.log().watermark(Index(1)), Err(LogFault::Fenced { .. })));
     drop(dir);
     assert_eq!(disk.files(), before);
 }
@@ -233,7 +233,7 @@ fn bootstrap_rewrites_a_corrupt_first_entry() {
     identity.write(&disk).unwrap();
     let mut dir = open(&disk).unwrap();
     let found = dir.log().recovered();
-    assert!(found.holes.is_empty() && dir.is_formed());
+    assert!(found.corrupt.is_empty() && dir.is_formed());
     assert_eq!(found.memberships, [(Index(1), three())]);
 }
 
@@ -245,7 +245,7 @@ fn fenced_directory_without_cluster_is_rejected() {
     identity.write(&disk).unwrap();
     let before = disk.files();
     let fault = open(&disk).err().expect("must be rejected");
-    assert!(matches!(fault, HomeError::Log(LogFault::Held { .. })), "{fault}");
+    assert!(matches!(fault, HomeError::Log(LogFault::Fenced { .. })), "{fault}");
     assert_eq!(disk.files(), before);
 }
 
@@ -285,5 +285,5 @@ fn lost_log_of_additional_group_affects_only_that_group() {
     let mut files = disk.files();
     files.retain(|path, _| !path.starts_with("log/"));
     let text = rejection(DataDir::open_group(MemDisk::from_files(files), 1, &options("a", 7)));
-    assert!(text.contains("this group alone") && !text.contains("cluster replace"), "{text}");
+    assert!(text.contains("this group alone") && !text.contains("replace this member"), "{text}");
 }

@@ -4,7 +4,8 @@
 
 use crate::disk::{Disk, atomic_file};
 use crate::format::record::u32_at;
-use crate::home::replacement;
+use crate::home::or_replace;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::{ClusterId, MemberId, Membership, codec};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -54,7 +55,7 @@ const BYTES_MAX: u64 = 1 << 20;
 pub(crate) enum BadIdentity {
     Disk(io::Error),
     /// The text describes the mismatch and the remedy.
-    Refused(String),
+    Refused(Problem),
 }
 
 impl Identity {
@@ -97,11 +98,13 @@ impl Identity {
         group: u64,
     ) -> Result<Option<Self>, BadIdentity> {
         let refused = |why: String| {
-            BadIdentity::Refused(format!(
-                "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing \
+            BadIdentity::Refused(or_replace(
+                group,
+                &format!(
+                    "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing \
                  was changed. If the file is corrupt, put it back from a copy of this same \
-                 directory. {}",
-                replacement(group)
+                 directory"
+                ),
             ))
         };
         match atomic_file::read(disk, IDENTITY, BYTES_MAX) {
@@ -113,7 +116,7 @@ impl Identity {
 
     /// Replaces the identity of a directory; durable when it returns.
     pub(crate) fn write<D: Disk>(&self, disk: &D) -> Result<(), BadIdentity> {
-        let bytes = self.encode().map_err(BadIdentity::Refused)?;
+        let bytes = self.encode().map_err(|why| BadIdentity::Refused(why.into()))?;
         atomic_file::replace(disk, IDENTITY, &bytes).map_err(BadIdentity::Disk)
     }
 }

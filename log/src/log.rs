@@ -17,7 +17,7 @@ use crate::sync::{Ordering, RwLock};
 use crate::write::newest_segment::NewestMarker;
 use crate::write::spare::{Spare, SpareFile, SpareStatus, rename_with_loan, shortest_spare};
 use crate::write::writer::Planned;
-use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::fault::{LogFault, Problem};
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::{LogStore, SnapshotStore};
 use holdfast_consensus::{Entry, Index, LogId, Membership, Recovered, Seq, SnapshotMeta};
@@ -37,7 +37,7 @@ const SMALL_BATCH_BYTES: u64 = 4 * BLOCK;
 
 /// A startup check that can reject a log. It sees the log as stored, before a snapshot becomes its
 /// base.
-pub(crate) type Admission<'a> = dyn FnMut(&Recovered) -> Result<(), String> + 'a;
+pub(crate) type Admission<'a> = dyn FnMut(&Recovered) -> Result<(), Problem> + 'a;
 
 /// A durable log in the directory `log` of a disk, with its snapshot files in `snap`.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl<D: Disk> Log<D> {
             // Check the log as stored. Resetting it to the snapshot first would hide lost entries.
             let recovered = Recovered { snapshot: published.last().cloned(), ..state.recovered() };
             found = Some(published);
-            admit(&recovered).map_err(LogFault::Refused)
+            admit(&recovered).map_err(LogFault::NeedsOperator)
         };
         let opened = match recovery::open(&disk, owner, &options, Start::Fresh, &mut check) {
             // An earlier start has used the reserved spare. The space of the next snapshot is all that is left.
@@ -215,7 +215,7 @@ impl<D: Disk> Log<D> {
 
     pub(crate) fn check_writable(&self) -> Result<(), LogFault> {
         if let Some(why) = &self.fenced {
-            return Err(LogFault::Held { why: why.clone() });
+            return Err(LogFault::Fenced { why: why.clone() });
         }
         match &self.poisoned {
             Some(detail) => Err(LogFault::Poisoned { detail: detail.clone() }),
@@ -397,7 +397,7 @@ impl<D: Disk> LogStore for Log<D> {
 
     fn recovered(&self) -> Recovered {
         let snapshot = self.snapshots.newest();
-        Recovered { snapshot, held: self.fenced.clone(), ..self.state.recovered() }
+        Recovered { snapshot, fenced: self.fenced.clone(), ..self.state.recovered() }
     }
 
     fn reader(&self) -> Self::Reader {

@@ -82,18 +82,22 @@ fn index_in(name: &str) -> Option<u64> {
     name.get(..20)?.parse().ok()
 }
 
+/// Lists the directory, and creates it if it is missing. With snapshots on demand it is usually empty, so a cleanup job may
+/// remove it while the member runs.
+fn list_or_create(disk: &impl Disk) -> io::Result<Vec<String>> {
+    match disk.list(DIR) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            disk.make_dir(DIR).and_then(|()| disk.sync_dir("")).map(|()| Vec::new())
+        }
+        names => names,
+    }
+}
+
 impl<D: Disk> SnapshotFiles<D> {
     /// Opens or creates the directory. `found` is the result of an earlier [`SnapshotFiles::find`],
     /// if any.
     pub(crate) fn open(disk: D, found: Option<Vec<SnapshotMeta>>) -> Result<Self, LogFault> {
-        match disk.list(DIR) {
-            Ok(_) => {}
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                let made = disk.make_dir(DIR).and_then(|()| disk.sync_dir(""));
-                made.map_err(|e| crate::fault::create_fault("make the snapshot directory", &e))?;
-            }
-            Err(e) => return Err(poison("open the snapshots", e)),
-        }
+        list_or_create(&disk).map_err(|e| crate::fault::create_fault("open the snapshots", &e))?;
         // Make the listed names durable, because the log may be compacted up to these snapshots.
         disk.sync_dir(DIR).map_err(|e| poison("open the snapshots", e))?;
         let published = found.map_or_else(|| Self::find(&disk), Ok)?;
@@ -120,7 +124,7 @@ impl<D: Disk> SnapshotFiles<D> {
     /// Removes all partial files but the newest, whose transfer may resume. Each crash during a
     /// snapshot leaves such a file.
     fn prune_unfinished(&self) -> io::Result<()> {
-        let mut names = self.disk.list(DIR)?;
+        let mut names = list_or_create(&self.disk)?;
         names.retain(|name| name.ends_with(".partial") && index_in(name).is_some());
         names.pop();
         names.iter().try_for_each(|name| self.disk.unlink(&format!("{DIR}/{name}")))
@@ -155,7 +159,7 @@ impl<D: Disk> SnapshotFiles<D> {
     #[doc(hidden)]
     pub fn skipped(&self) -> io::Result<Vec<String>> {
         let newest = self.published().last().map(|meta| meta.last.index.0);
-        let mut names = self.disk.list(DIR)?;
+        let mut names = list_or_create(&self.disk)?;
         names.retain(|name| name.ends_with(".snap") && index_in(name) > newest);
         Ok(names)
     }
@@ -170,7 +174,7 @@ impl<D: Disk> SnapshotFiles<D> {
         let kept: Vec<_> = keep.iter().map(published_path).collect();
         let newest = keep.last().map_or(0, |m| m.last.index.0);
         let mut removed = false;
-        for name in self.disk.list(DIR)? {
+        for name in list_or_create(&self.disk)? {
             let path = format!("{DIR}/{name}");
             let old = index_in(&name).is_some_and(|index| index <= newest);
             let published = older && name.ends_with(".snap") && !kept.contains(&path);
@@ -221,6 +225,7 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
         }
         let (head, mut space) = (encode_label(&label)?, self.space());
         let begin = || -> io::Result<D::File> {
+            list_or_create(&self.disk)?;
             tree::remove_file(&self.disk, &path)?;
             let file = self.disk.open(&path, Mode::CreateNew)?;
             // Reserve the space first. A snapshot that does not fit is retried repeatedly, and must

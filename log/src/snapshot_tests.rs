@@ -202,7 +202,7 @@ fn fenced_member_keeps_partial_snapshots() {
     }
     crate::recovery::fence(&disk, "it was put back").unwrap();
     let before = disk.files();
-    assert!(open().recovered().held.is_some());
+    assert!(open().recovered().fenced.is_some());
     assert!(disk.files() == before, "{:?}", disk.files().keys());
 }
 

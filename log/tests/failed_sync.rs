@@ -243,7 +243,7 @@ fn reopen_survives_failure_to_remove_superseded_segment() {
         // The last index that would survive a power loss.
         let last = || {
             let found = open_with(&disk.disk.point().whole(&mut LoseAll), 1 << 20).recovered();
-            assert_eq!((found.held, found.holes), (None, vec![]), "{fails:?}");
+            assert_eq!((found.fenced, found.corrupt), (None, vec![]), "{fails:?}");
             found.last.index.0
         };
         let mut log = open_with(&disk, 1 << 20);

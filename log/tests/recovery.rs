@@ -44,15 +44,15 @@ fn assert_fenced(disk: &MemDisk) -> String {
     let before = disk.files();
     let why = match open(disk) {
         Ok(mut log) => {
-            let why = log.recovered().held.expect("must be fenced");
-            let rejected = LogFault::Held { why: why.clone() };
+            let why = log.recovered().fenced.expect("must be fenced");
+            let rejected = LogFault::Fenced { why: why.clone() };
             assert_eq!(log.persist(&[batch(9, 7, 7, 8)]), Err(rejected.clone()));
             assert_eq!(log.watermark(Index(1)), Err(rejected.clone()));
             assert_eq!(log.compact(Index(1)), Err(rejected));
             assert!(log.spare().is_none());
             why
         }
-        Err(LogFault::Held { why }) => why,
+        Err(LogFault::Fenced { why }) => why,
         Err(other) => panic!("{other}"),
     };
     assert_eq!(disk.files(), before, "a fenced log is not modified");
@@ -66,8 +66,9 @@ fn assert_corrupt(disk: &MemDisk, file: &str, want: &[(u64, bool)]) -> Log<MemDi
     for round in 0..2 {
         let log = open(disk).unwrap();
         let found = log.recovered();
-        assert_eq!(found.held, None);
-        let reported: Vec<_> = found.holes.iter().map(|h| (h.index.0, h.known.is_some())).collect();
+        assert_eq!(found.fenced, None);
+        let reported: Vec<_> =
+            found.corrupt.iter().map(|h| (h.index.0, h.known.is_some())).collect();
         assert_eq!(reported, want, "round {round}");
         for index in found.first.0..=found.last.index.0 {
             let read = log.reader().read(Index(index), Index(index), 1 << 20);
@@ -90,7 +91,7 @@ fn bit_flip_before_durable_position_is_corruption() {
     let (file, offset) = locate(&disk, 3);
     flip(&disk, &file, offset + 40);
     let log = assert_corrupt(&disk, &file, &[(3, true)]);
-    let known = log.recovered().holes[0].known;
+    let known = log.recovered().corrupt[0].known;
     assert_eq!(known, Some(command(1, 3, 100).identity().unwrap()));
     let found = log.recovered();
     assert_eq!((found.last, found.hard.voted_for), (LogId::new(1, 6), Some(MemberId(3))));
@@ -131,13 +132,13 @@ fn repair_accepts_only_the_original_entry() {
     let given = [command(1, 2, 100), command(1, 3, 100), different];
     assert_eq!(log.repair(&given), Ok(vec![Index(2), Index(3)]), "4 is intact and different");
     assert_eq!(disk.counts().log.syncs, syncs + 1, "one sync");
-    assert_eq!(log.recovered().holes, []);
+    assert_eq!(log.recovered().corrupt, []);
     let mut disk = disk;
     for _ in 0..4 {
         disk = disk.crash(&mut LoseAll);
         drop(log);
         log = open(&disk).unwrap();
-        assert_eq!(log.recovered().holes, []);
+        assert_eq!(log.recovered().corrupt, []);
         let read = log.reader().read(Index(1), Index(6), 1 << 20).unwrap();
         assert_eq!(read.as_slice()[2], command(1, 3, 100));
         assert_eq!((read.len(), read.as_slice()[5].id), (6, LogId::new(1, 6)));
@@ -149,8 +150,8 @@ fn repair_accepts_only_the_original_entry() {
     drop(log);
     flip(&disk, &repair.file, repair.offset + 40);
     let found = open(&disk).unwrap().recovered();
-    let reported: Vec<_> = found.holes.iter().map(|h| (h.index.0, h.known.is_some())).collect();
-    assert_eq!((reported, found.held), (vec![(3, true)], None));
+    let reported: Vec<_> = found.corrupt.iter().map(|h| (h.index.0, h.known.is_some())).collect();
+    assert_eq!((reported, found.fenced), (vec![(3, true)], None));
 }
 
 #[test]
@@ -184,10 +185,10 @@ fn truncation_and_snapshot_clear_corrupt_entries() {
             let batch = Persist { seq: Seq(1), truncate_from: cut, append, hard };
             assert_eq!(log.persist(&[batch]), Ok(Seq(1)));
         }
-        assert_eq!(log.recovered().holes, []);
+        assert_eq!(log.recovered().corrupt, []);
         drop(log);
         let found = open(&disk.crash(&mut LoseAll)).unwrap().recovered();
-        assert_eq!((found.holes, found.held), (vec![], None));
+        assert_eq!((found.corrupt, found.fenced), (vec![], None));
         assert_eq!(found.last, if reset { LogId::new(1, 6) } else { LogId::new(2, 3) });
     }
 }
@@ -210,7 +211,7 @@ fn compaction_keeps_corrupt_segment_with_live_entries() {
     assert!(first > Index(20) && !disk.files().contains_key(&file));
     drop(log);
     let found = open(&disk.crash(&mut LoseAll)).unwrap().recovered();
-    assert_eq!((found.first, found.last, found.holes), (first, LogId::new(1, 120), vec![]));
+    assert_eq!((found.first, found.last, found.corrupt), (first, LogId::new(1, 120), vec![]));
 }
 
 #[test]
@@ -222,11 +223,11 @@ fn reopen_after_failed_sync_keeps_corrupt_entries() {
     disk.fail_next(Op::Sync, "log/");
     assert!(log.persist(&[batch(2, 7, 8, 100)]).is_err());
     let found = log.reopen().unwrap();
-    assert_eq!((found.last, found.held, found.holes.len()), (LogId::new(1, 6), None, 1));
+    assert_eq!((found.last, found.fenced, found.corrupt.len()), (LogId::new(1, 6), None, 1));
     assert_eq!(log.persist(&[batch(3, 7, 8, 100)]), Ok(Seq(3)));
     disk.fail_next(Op::Sync, "log/");
     assert!(log.repair(&[command(1, 3, 100)]).is_err());
-    assert_eq!(log.reopen().unwrap().holes.len(), 1, "an unsynced repair is discarded");
+    assert_eq!(log.reopen().unwrap().corrupt.len(), 1, "an unsynced repair is discarded");
     assert_eq!(log.repair(&[command(1, 3, 100)]), Ok(vec![Index(3)]));
 }
 
@@ -241,7 +242,7 @@ fn corruption_after_open_is_detected_and_repaired() {
     let bad = reader.read(Index(3), Index(6), 1 << 20);
     assert!(matches!(bad, Err(LogFault::Damaged { first: Index(3), .. })), "{bad:?}");
     let known = command(1, 3, 100).identity().unwrap();
-    assert_eq!(reader.holes(Index(3), Index(3))[0].known, Some(known));
+    assert_eq!(reader.corrupt(Index(3), Index(3))[0].known, Some(known));
     assert_eq!(log.repair(&[command(1, 3, 100)]), Ok(vec![Index(3)]));
     assert_eq!(reader.read(Index(1), Index(6), 1 << 20).unwrap().len(), 6);
 }
@@ -267,7 +268,7 @@ fn short_newest_segment_fences_the_member() {
     let why = assert_fenced(&disk);
     assert!(why.contains(&file) && why.contains("became shorter"), "{why}");
     assert!(
-        why.contains("put the data directory back") && why.contains("cluster replace"),
+        why.contains("put the data directory back") && why.contains("replace this member"),
         "{why}"
     );
 }
@@ -388,9 +389,9 @@ fn short_older_segment_is_corruption() {
     disk.open(&name, Mode::Write).unwrap().set_len(8192).unwrap();
     let want: Vec<_> = (first..next).map(|at| (at, at + 1 == next)).collect();
     let found = open(&disk).unwrap().recovered();
-    let reported: Vec<_> = found.holes.iter().map(|h| h.index.0).collect();
+    let reported: Vec<_> = found.corrupt.iter().map(|h| h.index.0).collect();
     assert_eq!(reported, want.iter().map(|(at, _)| *at).collect::<Vec<_>>());
-    assert_eq!((found.last, found.held), (LogId::new(1, 120), None));
+    assert_eq!((found.last, found.fenced), (LogId::new(1, 120), None));
 }
 
 #[test]
@@ -456,7 +457,7 @@ fn verify_finds_corruption_in_older_segment() {
     let report = verify(&disk).unwrap();
     assert!(!report.healthy());
     assert!(report.segments.iter().any(|s| s.file == file && s.state == "damaged"));
-    let corrupt = &report.holes[0];
+    let corrupt = &report.corrupt[0];
     let crc = format!("{:08x}", command(1, 20, 2000).identity().unwrap().crc);
     assert_eq!((corrupt.index, corrupt.term, &corrupt.crc), (Index(20), Some(Term(1)), &crc));
     let place = &report.damage[0];

@@ -98,7 +98,7 @@ fn recycling_bounds_the_file_count() {
     assert!(!used_spares(&disk).is_empty(), "a compacted segment was recycled");
     drop(log);
     let found = open(&disk.crash(&mut LoseAll)).recovered();
-    assert_eq!((found.last, found.holes, found.held), (LogId::new(1, 720), vec![], None));
+    assert_eq!((found.last, found.corrupt, found.fenced), (LogId::new(1, 720), vec![], None));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn recycling_is_crash_safe() {
         }
         crashes += 1;
         let found = open(&disk.crash(&mut RandomLoss::new(operations))).recovered();
-        assert_eq!((found.holes, found.held), (vec![], None), "after {operations} operations");
+        assert_eq!((found.corrupt, found.fenced), (vec![], None), "after {operations} operations");
         assert!(found.last.index >= Index(3 * acknowledged), "after {operations} operations");
     }
     assert!(crashes > 30, "{crashes}");
@@ -233,6 +233,6 @@ fn restarts_ignore_a_base_that_compaction_has_passed() {
     // The first restart copies the short segment, and the second reads that copy.
     for _ in 0..2 {
         let found = open().recovered();
-        assert_eq!((found.held, found.first, found.last), (None, first, LogId::new(1, 52)));
+        assert_eq!((found.fenced, found.first, found.last), (None, first, LogId::new(1, 52)));
     }
 }

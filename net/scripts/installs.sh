@@ -13,7 +13,7 @@ set -euo pipefail
 debug=() dir='' http_base=7680 peer_base=7780
 while [ $# -gt 0 ]; do
   case "$1" in
-    --debug) debug=(--profile demo); shift; continue ;;
+    --debug) debug=(--debug); shift; continue ;;
     --dir | --http-base | --peer-base) [ $# -gt 1 ] || { echo "installs: $1 wants a value" >&2; exit 2; } ;;
     *) echo "installs: unknown option $1" >&2; exit 2 ;;
   esac

@@ -205,7 +205,8 @@ fn a_protocol_error_closes_only_its_connection() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let port = dev.http;
-    let ask = Request { id: 1, within_ms: 0, ask: RequestBody::Read(Level::Local, Query::Members) };
+    let ask =
+        Request { id: 1, within_ms: 0, request: RequestBody::Read(Level::Local, Query::Members) };
     let frames = |cluster| {
         let mut frames = Outgoing::new(Identity { cluster, ..Identity::default() });
         frames.request(&ask).expect("small");

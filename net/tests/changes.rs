@@ -1,8 +1,11 @@
 //! Automatic joins, replacements, and directories that were rolled back.
 
 use crate::common::nodes::formed;
-use crate::common::{Cluster, Testbed, disk, eventually, http, kill, listens, sleep, stderr};
+use crate::common::{
+    Cluster, Testbed, binary, disk, eventually, http, kill, listens, sleep, stderr, wait_not_ready,
+};
 use rustix::process::Signal;
+use std::path::Path;
 use std::time::Duration;
 
 #[test]
@@ -115,8 +118,7 @@ fn a_leader_rollback_within_its_own_term_is_detected() {
     }
     kill(leader.pid(), Signal::KILL);
     leader.ended();
-    disk::remove_dir_all(&data).expect("removed");
-    disk::copy(&backup, &data).expect("copied");
+    put_back(&cluster, 0, &backup);
     cluster.start_seeded(0, &[]);
     eventually("it is held", || {
         let (status, why) =
@@ -124,6 +126,89 @@ fn a_leader_rollback_within_its_own_term_is_detected() {
         assert_ne!(status, 200, "it takes part with less than it had");
         why.contains("others remember more").then_some(())
     });
+}
+
+/// Replaces a stopped node's directory by a copy of `from`.
+fn put_back(cluster: &Cluster, node: u16, from: &Path) {
+    disk::remove_dir_all(cluster.data(node)).expect("removed");
+    disk::copy(from, cluster.data(node)).expect("copied");
+}
+
+/// n1 and n2 acknowledge a write, and `end_leader` ends n1. Then n3 and an older copy of n2 start.
+fn with_outdated_copy(dir: &Path, end_leader: fn(&mut Cluster, u16)) -> Cluster {
+    let mut trio = Cluster::of_three(dir, &[]);
+    let backup = dir.join("backup");
+    trio.cluster(0, &["transfer", "n1"]);
+    sleep(Duration::from_secs(1));
+    trio.stop(2);
+    // The copy has the term and the vote, so only the acknowledgement can reveal it.
+    disk::copy(trio.data(1), &backup).expect("copied");
+    assert_eq!(http(trio.port, "PUT", "/v1/kv/k", b"v").0, 200);
+    end_leader(&mut trio, 0);
+    trio.kill(1);
+    put_back(&trio, 1, &backup);
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
+    trio
+}
+
+fn serves_the_write(trio: &Cluster) {
+    let read = || http(trio.port + 2, "GET", "/v1/kv/k?level=linearizable", b"");
+    let answer = eventually("a read", || Some(read()).filter(|(status, _)| *status != 503));
+    assert_eq!(answer, (200, "v".to_owned()));
+}
+
+#[test]
+fn a_known_copy_waits_for_the_only_voter_that_knows_its_acknowledgements() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = with_outdated_copy(dir.path(), Cluster::stop);
+    sleep(Duration::from_secs(60));
+    assert_eq!(http(trio.port + 2, "PUT", "/v1/kv/other", b"v").0, 503);
+    wait_not_ready(trio.port + 1, &["is a copy, and waits for n1 to"]);
+    trio.start(0, binary(), &[]);
+    wait_not_ready(trio.port + 1, &["others remember more"]);
+    serves_the_write(&trio);
+}
+
+#[test]
+fn a_known_copy_elects_no_shorter_log_than_that_of_a_leader_that_has_crashed() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = with_outdated_copy(dir.path(), Cluster::kill);
+    // It has forgotten the acknowledgement, and is the last to campaign.
+    trio.start(0, binary(), &["--election-min-ms", "10000"]);
+    wait_not_ready(trio.port + 1, &["votes only for a member whose log reaches"]);
+    sleep(Duration::from_secs(2));
+    trio.stop(1);
+    trio.start(1, binary(), &[]);
+    sleep(Duration::from_secs(20));
+    serves_the_write(&trio);
+    trio.all_ready();
+}
+
+#[test]
+fn moved_directories_start_together_or_with_consent() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let move_to_new_disk = |trio: &Cluster, node: u16| {
+        let copy = dir.path().join("copy");
+        disk::move_dir(trio.data(node), &copy).expect("moved");
+        disk::move_dir(&copy, trio.data(node)).expect("moved");
+    };
+    sleep(Duration::from_secs(1));
+    trio.stop_all();
+    (0..3).for_each(|node| move_to_new_disk(&trio, node));
+    trio.start_all();
+    trio.all_ready();
+    trio.stop_all();
+    move_to_new_disk(&trio, 1);
+    (0..2).for_each(|node| _ = trio.start(node, binary(), &[]));
+    wait_not_ready(trio.port + 1, &["waits for n3 to", "remove the file `peers`"]);
+    trio.stop(1);
+    disk::remove_file(trio.data(1).join("peers")).expect("removed");
+    trio.start(1, binary(), &[]);
+    trio.ready(1);
 }
 
 /// It was the only voter when the copy was made, so it could elect itself immediately.
@@ -138,8 +223,7 @@ fn a_rolled_back_bootstrap_node_does_not_lead_its_own_cluster() {
     cluster.start_seeded(0, &[]);
     cluster.grow_to_three();
     cluster.stop(0);
-    disk::remove_dir_all(&data).expect("removed");
-    disk::copy(&backup, &data).expect("copied");
+    put_back(&cluster, 0, &backup);
     cluster.start_seeded(0, &[]);
     let mut old = cluster.nodes[0].take().expect("it was started");
     assert_eq!(old.ended(), Some(3), "{}", old.text());

@@ -28,19 +28,12 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let (add, alter) = ("POST topics/t/schemas", "PATCH topics/t");
-    let used = || call(&dev, "GET members", &[], "").1["entry_types"]["used"].as_u64();
     expect(
         &dev,
         &[
             ("POST topics", r#"{"name": "t", "partitions": 1, "compatibility": "none"}"#, 201, ""),
             (add, "false", 201, ""),
             (add, INTEGER, 201, ""),
-        ],
-    );
-    assert!(used().is_some_and(|used| used < 1024), "nothing new was used");
-    expect(
-        &dev,
-        &[
             (alter, r#"{"compatibility": "sideways"}"#, 400, "backward"),
             (alter, r#"{"compatibility": "backward"}"#, 200, ""),
             (add, NUMBER, 201, r#""schema":3"#),
@@ -67,7 +60,6 @@ fn each_kind_of_compatibility_accepts_and_rejects_versions() {
             (add, "false", 201, r#""schema":6"#),
         ],
     );
-    assert_eq!(used(), Some(1024));
     dev.stop();
 }
 

@@ -87,7 +87,7 @@ fn a_wiped_member_is_detected_and_works_once_restored() {
     assert_eq!(empty.text().matches("under another member id").count(), 1, "{}", empty.text());
     let (status, body) = http(dev.http + 1, "PUT", "/v1/kv/color", b"blue");
     assert!(status == 503 && body.contains("\"code\":\"not_ready\""), "{status} {body}");
-    assert!(body.contains("belongs to no cluster") && body.contains("ask another"), "{body}");
+    assert!(body.contains("takes no part in a cluster") && body.contains("ask another"), "{body}");
     let why = eventually("status says it", || {
         Some(member(&dev, "n2")).filter(|m| m["role"] == "waiting")
     });
@@ -119,7 +119,7 @@ fn a_clone_of_a_running_member_is_rejected() {
     let port = common::free_ports(2);
     let (n1, n2, n3) = (dev.peer_port(0), dev.peer_port(1), port + 1);
     let members = format!("n1=127.0.0.1:{n1},n2=127.0.0.1:{n2},n3=127.0.0.1:{n3}");
-    let mut twin = Process::start(serve_among("n3", &members, port, &copy, &[]));
+    let twin = Process::start(serve_among("n3", &members, port, &copy, &[]));
     twin.wait_for_line("it is told why", |line| line.contains("n3 runs already"));
     dev.json(&["kv", "put", "color", "green", "--json"]);
     eventually("the members go on", || all_healthy(&dev));
@@ -131,6 +131,6 @@ fn a_clone_of_a_running_member_is_rejected() {
     // The first one has acknowledged more meanwhile: the copy does not take its place either.
     killed(&dev, "n3");
     twin.wait_for_line("it is found out", |line| line.contains("others remember more"));
-    assert_eq!(twin.ended(), Some(3), "{}", twin.text());
+    common::wait_not_ready(port, &["fenced", "others remember more"]);
     dev.stop();
 }

@@ -154,7 +154,19 @@ fn input_may_have_a_byte_order_mark_and_crlf_but_values_stay_exact() {
         done(&run(&["kv", "put", "k", "-"], &txn));
         assert_eq!(run(&["kv", "get", "k"], b"").stdout, txn);
     }
-    for (input, why) in [(&b"caf\xe9\n"[..], "not UTF-8"), (&[b'x'; 9000], "longer than")] {
+    let half_a_character = b"\xff\xfea\0\0\xd8\n\0";
+    for input in [&b"caf\xe9\n"[..], half_a_character] {
+        for command in [&["kv", "txn", "-"][..], &["stream", "append", "s", "--lines", "-"]] {
+            let output = run(command, input);
+            assert_eq!(output.status.code(), Some(1), "{}", stdout(&output));
+            assert!(stderr(&output).contains("save it as UTF-8"), "{}", stderr(&output));
+        }
+    }
+    for (input, why) in [
+        (&b"caf\xe9\n"[..], "not UTF-8"),
+        (half_a_character, "not UTF-8"),
+        (&[b'x'; 9000], "longer than"),
+    ] {
         let output = run(&["login", "alice"], input);
         assert_eq!(output.status.code(), Some(2), "{}", stdout(&output));
         assert!(stderr(&output).contains(why), "{}", stderr(&output));

@@ -4,10 +4,9 @@ use crate::common::status::{labelled, put_once, scrape};
 use crate::common::{
     Cluster, Dev, Testbed, binary, disk, eventually, http, http_with, kill, metric,
 };
+use crate::levels::{start_older, with_older_n3};
 use std::collections::BTreeSet;
 
-/// Makes a node act as a build without idempotency keys.
-const OLDER: [&str; 2] = ["--upgrade-entry-types", "1012"];
 const DUPLICATES: &str = "holdfast_deduplicated_proposals_total";
 const UNSUPPORTED: &str = "holdfast_unsupported_commands_total";
 
@@ -63,7 +62,7 @@ fn a_retried_write_is_counted_and_a_first_attempt_is_not() {
 fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::with_flags_on_n3(dir.path(), &OLDER);
+    let mut trio = with_older_n3(dir.path());
     let port = trio.port;
     let below = |node: u16, name: &str| {
         labelled(port + node, "holdfast_member_below_floor", &format!("member=\"{name}\""))
@@ -78,7 +77,7 @@ fn an_older_member_shows_in_the_metrics_of_the_leader_only() {
     }
     assert_eq!(scrape(port).get(UNSUPPORTED), Some(&0));
     assert_eq!((put_once(port, "a").0, metric(port, UNSUPPORTED)), (503, 1));
-    trio.stop(2);
+    trio.kill(2);
     trio.start(2, binary(), &[]);
     eventually("the upgrade clears it", || {
         (below(0, "n3") == Some(0) && below(1, "n3") == Some(0)).then_some(())
@@ -98,7 +97,7 @@ fn a_stop_at_an_unknown_entry_type_logs_index_type_and_build() {
         Some(put_once(trio.port, "a")).filter(|(status, _)| *status == 200)
     });
     let written: serde_json::Value = serde_json::from_str(&written.1).expect("JSON");
-    let older = trio.start(2, binary(), &OLDER);
+    let older = start_older(&mut trio, 2);
     let line = older.wait_for_line("the fields", |line| line.contains("entry_type=1013"));
     for field in ["ERROR", &format!("index={}", written["index"]), env!("CARGO_PKG_VERSION")] {
         assert!(line.contains(field), "{field} is not in {line}");

@@ -1,6 +1,6 @@
 //! Where nodes place partitions: children apart from their parents, and a share on each new voter.
 
-use crate::common::{Cluster, Testbed, binary, eventually, get_json, http, http_json, stderr};
+use crate::common::{Cluster, Testbed, eventually, get_json, http, http_json, stderr};
 use serde_json::{Value, json};
 
 /// The owner of each partition, once all `count` have one.
@@ -49,32 +49,24 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
 fn a_topic_with_a_link_is_created_completely_or_not_at_all() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1020"]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     let port = trio.port;
     let create = |link: &Value| {
         let body = json!({ "name": "copy", "partitions": 2, "link": link }).to_string();
         http_json(port, "POST", "/v1/topics", &["idempotency-key: a"], &body)
     };
 
-    // While a member is older, partitions still get owners, and the new request is rejected.
     let rules = http(port, "PUT", "/v1/kv/_holdfast%2Fmembers", br#"{"check_owners":true}"#);
     assert_eq!(rules.0, 200, "{rules:?}");
     assert_eq!(http(port, "POST", "/v1/topics", br#"{"name":"orders","partitions":2}"#).0, 201);
     owners(port, "orders", 2);
     let link = json!({ "parent": "orders" });
-    let (status, said) = create(&link);
-    assert!(status == 503 && said["older_member"] == "n3", "{status} {said}");
-
-    trio.stop(2);
-    trio.start(2, binary(), &[]);
-    trio.all_ready();
     for (link, expected) in [
         (json!({ "parent": "nobody" }), (404, "topic_not_found")),
         (json!({ "parent": "orders", "tails": [1] }), (400, "invalid_argument")),
         (json!({ "parent": "orders", "parent_incarnation": 1 }), (412, "wrong_incarnation")),
     ] {
-        let (status, said) =
-            eventually("n1 knows of the upgrade", || Some(create(&link)).filter(|it| it.0 != 503));
+        let (status, said) = create(&link);
         assert!(status == expected.0 && said["code"] == expected.1, "{link}: {status} {said}");
     }
     assert_eq!(http(port, "GET", "/v1/topics/copy?level=linearizable", b"").0, 404);

@@ -68,6 +68,19 @@ fn a_snapshot_is_written_for_a_new_member_and_removed_once_the_log_has_passed_it
 }
 
 #[test]
+fn a_leader_whose_snapshot_folder_was_removed_sends_a_snapshot() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = compacted(dir.path());
+    disk::remove_dir_all(trio.data(0).join("snap")).expect("removed");
+    trio.start_seeded(3, &["--segment-bytes", "65536", "--kept-entries", "1"]);
+    done(&run(&trio, "cluster join n4"));
+    has_keys(&trio, 3, "old");
+    assert_eq!(events(&trio, 0, "headroom_low"), 0);
+    assert_eq!(events(&trio, 0, "snapshot_failed"), 0);
+}
+
+#[test]
 fn a_follower_that_was_away_needs_no_snapshot() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
@@ -109,7 +122,76 @@ fn corrupt_stores_are_kept_if_no_member_has_an_intact_one() {
     trio.start_all();
     sleep(CHECKPOINTED);
     assert_eq!(http(trio.port, "GET", "/v1/kv/old0?level=local", b"").0, 503);
-    assert_eq!(disk::read(trio.data(0).join("store/stale-1.redb")).unwrap(), store);
+    assert_eq!(disk::read(trio.data(0).join("store/meta.redb")).unwrap(), store);
+}
+
+#[test]
+fn stores_that_all_fail_for_a_while_are_used_again() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = compacted(dir.path());
+    (0..3).for_each(|node| trio.kill(node));
+    (0..3).for_each(|node| corrupt_store(&trio, node));
+    trio.start_all();
+    sleep(CHECKPOINTED);
+    // The storage returns the right bytes again.
+    (0..3).for_each(|node| corrupt_store(&trio, node));
+    trio.all_ready();
+    for node in 0..3 {
+        has_keys(&trio, node, "old");
+        assert_eq!(events(&trio, node, "snapshot_installed"), 0);
+    }
+}
+
+#[test]
+fn a_corrupt_store_is_restored_once_an_entry_after_its_snapshot_is_repaired() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    write(&trio, 0, "old");
+    trio.must(&["kv", "put", "account", "balance=1000"]);
+    trio.must(&["kv", "put", "later", "value"]);
+    sleep(CHECKPOINTED);
+    assert!(snapshots(&trio.data(2)) > 0);
+    trio.stop(2);
+    corrupt_store(&trio, 2);
+    let corrupt_entry = |file: &std::path::PathBuf| {
+        let bytes = disk::read(file).expect("a file");
+        let offset = (0..).zip(bytes.windows(12)).find(|(_, it)| it == b"balance=1000")?.0;
+        flip(file, &[offset]);
+        Some(())
+    };
+    let segments = disk::list(trio.data(2).join("log")).expect("a directory");
+    segments.iter().find_map(corrupt_entry).expect("the entry is in the log");
+    trio.start(2, binary(), &[]);
+    trio.ready(2);
+    has_keys(&trio, 2, "old");
+    let read = || http(trio.port + 2, "GET", "/v1/kv/account?level=local", b"").1;
+    eventually("the repaired entry is applied", || (read() == "balance=1000").then_some(()));
+}
+
+#[test]
+fn bits_that_rot_on_every_member_in_turn_are_found_while_the_peers_are_intact() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = compacted(dir.path());
+    trio.must(&["kv", "put", "account", "balance=1000"]);
+    write(&trio, 0, "new");
+    for node in 0..3 {
+        let file = trio.data(node).join("store/meta.redb");
+        let bytes = disk::read(&file).expect("a store");
+        let copies = (0..).zip(bytes.windows(12)).filter(|(_, it)| it == b"balance=1000");
+        flip(&file, &Vec::from_iter(copies.map(|(offset, _)| offset)));
+        // No client reads the key.
+        (0..4).for_each(|_| write(&trio, (node + 1) % 3, "new"));
+        assert!(events(&trio, node, "store_reopened") > 0, "n{} has found its bit", node + 1);
+    }
+    trio.stop_all();
+    trio.start_all();
+    trio.all_ready();
+    for node in 0..3 {
+        assert_eq!(http(trio.port + node, "GET", "/v1/kv/account", b"").1, "balance=1000");
+    }
 }
 
 #[test]

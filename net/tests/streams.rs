@@ -50,29 +50,11 @@ fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
 }
 
 #[test]
-fn streams_wait_for_the_last_older_member() {
+fn acknowledged_events_are_deleted() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1019"]);
-    eventually("it is named", || {
-        (call(trio.port, "PUT", "/orders", &json!({})).1["older_member"] == "n3").then_some(())
-    });
-    trio.stop(2);
-    trio.start(2, binary(), &[]);
-    said(&trio, "create orders");
-    trio.stop_all();
-}
-
-#[test]
-fn acknowledged_events_are_deleted_once_every_member_supports_that() {
-    let _testbed = Testbed::start();
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1023"]);
+    let mut trio = Cluster::of_three(dir.path(), &[]);
     said(&trio, "create jobs");
-    let rejected = call(trio.port, "PATCH", "/jobs", &json!({ "delete_acknowledged": true })).1;
-    assert_eq!(rejected["older_member"], "n3", "{rejected}");
-    trio.stop(2);
-    trio.start(2, binary(), &[]);
     said(&trio, "alter jobs --delete-acknowledged on");
     assert!(said(&trio, "list").contains("deleted"));
     for _ in 0..3 {

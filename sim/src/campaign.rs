@@ -341,11 +341,10 @@ fn add(total: &mut Io, one: Io) {
 /// Parses a time limit into seconds. A number without a unit is in seconds.
 #[doc(hidden)]
 pub fn parse_seconds(text: &str) -> Result<u64, String> {
-    let (number, scale) = [('s', 1), ('m', 60), ('h', 3600)]
-        .into_iter()
-        .find_map(|(unit, scale)| Some((text.strip_suffix(unit)?, scale)))
-        .unwrap_or((text, 1));
-    let seconds = number.parse::<u64>().ok().and_then(|number| number.checked_mul(scale));
+    // The library reads `M` as months, which is easily typed for minutes.
+    let time = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
+    let whole = time.filter(|time| time.subsec_nanos() == 0).map(|time| time.as_secs());
+    let seconds = text.parse().ok().or(whole);
     seconds.ok_or_else(|| "expected whole seconds, minutes or hours, such as 90s, 5m or 1h".into())
 }
 

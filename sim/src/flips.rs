@@ -36,7 +36,7 @@ pub enum Ending {
     /// Corrupt entries were repaired from peers.
     Repaired,
     /// The victim was fenced, and its files are unchanged.
-    Held,
+    Fenced,
     /// The victim refused to start, and its files are unchanged.
     Refused,
 }
@@ -180,12 +180,12 @@ impl Bench {
         let status = script.status(VICTIM);
         let ending = match &status {
             None => Ending::Refused,
-            Some(status) if status.held.is_some() => Ending::Held,
+            Some(status) if status.fenced.is_some() => Ending::Fenced,
             Some(status) if status.damaged.is_some() => Ending::Repaired,
             Some(_) => Ending::Harmless,
         };
         self.converge(&mut script)?;
-        let is_out_of_service = matches!(ending, Ending::Held | Ending::Refused);
+        let is_out_of_service = matches!(ending, Ending::Fenced | Ending::Refused);
         for node in (0..NAMES.len()).filter(|node| *node != VICTIM || !is_out_of_service) {
             self.compare(&script, node)?;
         }
@@ -198,7 +198,7 @@ impl Bench {
             // Check that the repair is durable.
             script.crash(VICTIM, true);
             script.start(VICTIM)?;
-            if script.status(VICTIM).is_none_or(|s| s.damaged.is_some() || s.held.is_some()) {
+            if script.status(VICTIM).is_none_or(|s| s.damaged.is_some() || s.fenced.is_some()) {
                 return Err(violation_of(
                     "repaired",
                     "a repaired entry is corrupt again at the next startup",
@@ -217,7 +217,7 @@ impl Bench {
         let done = |world: &World| {
             let agrees = |node: usize| match world.status(node) {
                 None => node == VICTIM,
-                Some(s) if s.held.is_some() => node == VICTIM,
+                Some(s) if s.fenced.is_some() => node == VICTIM,
                 Some(s) => {
                     let applied = s.applied.last.index;
                     s.not_ready.is_none() && applied >= all && applied == s.last.index

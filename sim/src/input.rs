@@ -1,10 +1,10 @@
 //! Reads a user's file in bounded memory. This module is internal.
 
+use holdfast_log::disk::text::{NotText, decode};
 use std::io::{self, ErrorKind, Read};
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
-const NOT_TEXT: &str = "the file is not UTF-8 text; save it in that encoding";
 
 /// A kind of text file, with its limit.
 pub struct Input {
@@ -50,10 +50,11 @@ impl Input {
             };
             return Err(invalid(&format!("{name} has at most {limit}; {remedy}")));
         }
-        match String::from_utf8(bytes) {
-            Ok(text) if !text.contains('\0') => Ok(text),
-            Ok(_) => Err(invalid(NOT_TEXT)),
-            Err(_) => Err(io::Error::new(wrong_encoding, NOT_TEXT)),
+        let not_text = |kind| io::Error::new(kind, format!("the file {NotText}"));
+        let text = decode(&bytes).map_err(|NotText| not_text(wrong_encoding))?;
+        if text.contains('\0') {
+            return Err(not_text(ErrorKind::InvalidInput));
         }
+        Ok(text.into_owned())
     }
 }

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod campaign;
+mod catching_up;
 mod common;
 mod damage;
 mod experiments;

@@ -100,7 +100,7 @@ fn fenced_member_repairs_peers_but_joins_no_quorum() {
     script.start_all();
     script.run_until_serving().expect("the fenced member repairs the others");
     let status = script.status(fenced).expect("it runs");
-    assert!(status.held.is_some() && status.not_ready.expect("not ready").contains("fenced"));
+    assert!(status.fenced.is_some() && status.not_ready.expect("not ready").contains("fenced"));
     assert_eq!(status.role, RoleKind::Follower);
     write(&mut script, leader, 10);
     script.run_for(2 * SECOND).expect("every property holds");
@@ -113,7 +113,7 @@ fn fenced_member_repairs_peers_but_joins_no_quorum() {
     script.crash(fenced, true);
     assert!(script.image(fenced) == before, "not a byte of it has changed");
     script.start(fenced).expect("it comes back");
-    assert!(script.status(fenced).is_some_and(|s| s.held.is_some()));
+    assert!(script.status(fenced).is_some_and(|s| s.fenced.is_some()));
     script.settle().expect("every acknowledged write is there");
 }
 

@@ -47,8 +47,8 @@ fn corrupted_entry_is_reported_by_verify() {
     all[0].carry_out(&disk).expect("the write succeeds");
     let report = inspect::verify(&disk).expect("it can be read");
     assert!(report.damage.iter().all(|damage| damage.file == all[0].file), "{report:?}");
-    let holes: Vec<u64> = report.holes.iter().map(|hole| hole.index.0).collect();
-    assert_eq!(holes, [4], "{report:?}");
+    let corrupt: Vec<u64> = report.corrupt.iter().map(|entry| entry.index.0).collect();
+    assert_eq!(corrupt, [4], "{report:?}");
     all[0].carry_out(&disk).expect("the write succeeds");
     assert!(inspect::verify(&disk).expect("it can be read").healthy(), "flipped back");
 }

@@ -42,9 +42,9 @@ fn decisions_without_an_effect_are_described() {
 }
 
 #[test]
-fn byte_order_mark_and_crlf_are_ignored() {
+fn crlf_is_ignored() {
     let read = |text| Tape::parse(text).expect("a tape").render();
-    let saved = "\u{feff}holdfast-tape 1\r\nsetup: nodes=5\r\n";
+    let saved = "holdfast-tape 1\r\nsetup: nodes=5\r\n";
     assert_eq!(read(saved), read("holdfast-tape 1\nsetup: nodes=5\n"));
 }
 

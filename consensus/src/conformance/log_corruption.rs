@@ -60,11 +60,11 @@ fn detection<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
     for when in ["immediately", "at the next open"] {
         let found = log.recovered();
         ensure_eq!(
-            found.holes,
+            found.corrupt,
             vec![expected_corruption(identity_kept)?],
             "corruption is reported {when}"
         );
-        ensure_eq!(found.held, None, "one corrupt entry does not fence the log {when}");
+        ensure_eq!(found.fenced, None, "one corrupt entry does not fence the log {when}");
         ensure_eq!(found.last, before.last, "the last entry is recovered {when}");
         ensure_eq!(found.hard, before.hard, "the hard state is recovered {when}");
         ensure_eq!(found.term_at(Index(6)), before.term_at(Index(6)), "terms are known {when}");
@@ -82,7 +82,7 @@ fn detection<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
         );
         ensure_eq!(read_all(&log, 6, 9)?, commands(2, 6, 9), "the rest is readable {when}");
         ensure_eq!(
-            reader.holes(Index(5), Index(5)),
+            reader.corrupt(Index(5), Index(5)),
             vec![expected_corruption(identity_kept)?],
             "a reader reports the corrupt entry with any known identity"
         );
@@ -94,7 +94,7 @@ fn detection<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
     let found = log.recovered();
     ensure_eq!(read_all(&log, 6, 12)?.len(), 7, "appends succeed after a corrupt entry");
     ensure_eq!(
-        found.holes,
+        found.corrupt,
         vec![expected_corruption(identity_kept)?],
         "appends do not hide a corrupt entry"
     );
@@ -118,7 +118,7 @@ fn repair<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
             "a replacement with a different identity is rejected: {rejected:?}"
         );
     }
-    ensure_eq!(log.recovered().holes.len(), 1, "a rejected repair changes nothing");
+    ensure_eq!(log.recovered().corrupt.len(), 1, "a rejected repair changes nothing");
     let other = Entry { body: Body::Blank, ..original(6) };
     let filled = context("repair", log.repair(&[original(4 + 3), other, original(5)]))?;
     let intact = vec![Index(5), Index(7)];
@@ -126,7 +126,7 @@ fn repair<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
     make_spares(&mut log)?;
     for when in ["immediately", "at the next open"] {
         let found = log.recovered();
-        ensure_eq!(found.holes, vec![], "no corrupt entry is left {when}");
+        ensure_eq!(found.corrupt, vec![], "no corrupt entry is left {when}");
         ensure_eq!(found.terms, vec![LogId::new(1, 1), LogId::new(2, 5)], "terms, {when}");
         let want = [commands(1, 2, 4), commands(2, 5, 9)].concat();
         ensure_eq!(read_all(&log, 2, 9)?, want, "everything is readable {when}");
@@ -145,14 +145,18 @@ fn removal<F: LogFactory>(factory: &mut F, identity_kept: bool) -> Verdict {
     let Some((_, mut log)) = corrupted_log(factory, identity_kept)? else { return Ok(()) };
     persist(&mut log, &[batch(7, Some(5), commands(3, 5, 6), None)])?;
     log = factory.crash(log)?;
-    ensure_eq!(log.recovered().holes, vec![], "a truncation removes corrupt entries");
+    ensure_eq!(log.recovered().corrupt, vec![], "a truncation removes corrupt entries");
     ensure_eq!(read_all(&log, 5, 6)?, commands(3, 5, 6), "the replacement is readable");
     let Some((before, mut log)) = corrupted_log(factory, identity_kept)? else { return Ok(()) };
     let last = context("reset", log.reset(&label(LogId::new(2, 5))))?;
     ensure_eq!(last, before.last, "a reset at the corrupt entry keeps the suffix");
     make_spares(&mut log)?;
     log = factory.crash(log)?;
-    ensure_eq!(log.recovered().holes, vec![], "a reset removes the corrupt entries that it covers");
+    ensure_eq!(
+        log.recovered().corrupt,
+        vec![],
+        "a reset removes the corrupt entries that it covers"
+    );
     ensure_eq!(read_all(&log, 6, 9)?, commands(2, 6, 9), "the suffix is readable");
     Ok(())
 }

@@ -199,7 +199,7 @@ mod tests {
             first: Index(1),
             last: LogId::new(5, 7),
             terms: vec![LogId::new(1, 1), LogId::new(3, 5), LogId::new(5, 7)],
-            holes: vec![corrupt(3, None), corrupt(4, None)],
+            corrupt: vec![corrupt(3, None), corrupt(4, None)],
             ..Recovered::default()
         })
     }
@@ -221,7 +221,7 @@ mod tests {
             first: Index(1),
             last: LogId::new(3, 7),
             terms: vec![LogId::new(1, 1), LogId::new(3, 4)],
-            holes: vec![corrupt(6, None)],
+            corrupt: vec![corrupt(6, None)],
             ..Recovered::default()
         });
         log.compact(Index(6));

@@ -92,7 +92,7 @@ impl Core {
         // Rule 2: the vote must be unused or already the candidate's, and the candidate's log must
         // be up to date.
         let vote_available = shared.hard().voted_for.is_none_or(|voted| voted == from);
-        let up_to_date = request.last >= shared.log.last();
+        let up_to_date = shared.is_up_to_date(request.last);
         // Holdfast extension: if this term already has another leader, the candidate cannot win.
         let no_other_leader = shared.leader.is_none_or(|leader| leader == from);
         if !vote_available || !up_to_date || !no_other_leader {
@@ -297,11 +297,6 @@ impl Candidate {
     /// Invariant (Election Safety): only replies to this term's request count. A late vote belongs
     /// to an earlier term, which another candidate may have won.
     fn on_reply(&mut self, shared: &mut Shared, from: MemberId, reply: VoteReply) -> Transition {
-        if reply.request_term == EARLY {
-            // The voter runs an older build, and needs an ordinary request.
-            self.unasked.insert(from);
-            self.request_votes(shared);
-        }
         if reply.request_term != shared.term() {
             return Transition::Stay;
         }
@@ -424,7 +419,7 @@ impl Core {
     /// election.
     fn on_pre_vote(&mut self, from: MemberId, request: VoteRequest, sticky: bool) {
         let shared = &mut self.shared;
-        let granted = !sticky && request.term > shared.term() && request.last >= shared.log.last();
+        let granted = !sticky && request.term > shared.term() && shared.is_up_to_date(request.last);
         // A rejection carries this member's term, so that the sender can catch up. Otherwise a
         // member with a newer log and one with a higher term could reject each other forever.
         let term = if granted { request.term } else { shared.term() };
@@ -510,9 +505,27 @@ impl Core {
             *follower = Follower::until(follower.timeout + wait);
         }
     }
+
+    /// Holdfast extension: this member may have lost entries up to `floor`, so it helps to elect
+    /// only a member whose log is at least as recent. That includes itself.
+    ///
+    /// Invariant (Leader Completeness): no vote relies on a log that lacks what it has acknowledged.
+    pub(crate) const fn set_vote_floor(&mut self, floor: LogId) {
+        self.shared.vote_floor = floor;
+    }
+
+    /// The floor, while this member's own log is below it.
+    pub(crate) fn unmet_vote_floor(&self) -> Option<LogId> {
+        Some(self.shared.vote_floor).filter(|floor| self.shared.log.last() < *floor)
+    }
 }
 
 impl Shared {
+    /// True if a log that ends at `last` is at least as up to date as this member's (Raft 5.4.1).
+    pub(crate) fn is_up_to_date(&self, last: LogId) -> bool {
+        last >= self.log.last().max(self.vote_floor)
+    }
+
     /// Reports the voters that have not replied, so that an operator can see why there is no
     /// leader.
     fn report_missing_voters(&mut self, votes: &BTreeMap<MemberId, bool>) {

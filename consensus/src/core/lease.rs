@@ -27,7 +27,7 @@
 //!    ([`Lease::relinquish`]). The target's vote requests are marked as a transfer, and each
 //!    receiver releases its grant. A planned transfer therefore causes no wait.
 //!
-//! A member that runs an older build grants no lease and is not counted. If it becomes the leader,
+//! A member that has leases turned off grants none and is not counted. If it becomes the leader,
 //! the other members still honour their grants.
 
 use super::Core;

@@ -42,7 +42,7 @@ impl LogView {
             memberships: recovered.memberships,
             tail: Tail::default(),
             snapshot: recovered.snapshot,
-            corrupt_entries: recovered.holes,
+            corrupt_entries: recovered.corrupt,
         }
     }
 
@@ -196,7 +196,7 @@ impl LogView {
         self.terms.extend(disk.terms.iter().filter(|first| first.index > end));
         self.memberships.extend(disk.memberships.iter().filter(|(at, _)| *at > end).cloned());
         self.corrupt_entries
-            .extend(disk.holes.iter().filter(|corrupt| corrupt.index > end).copied());
+            .extend(disk.corrupt.iter().filter(|corrupt| corrupt.index > end).copied());
         (self.last, self.last_time) = (disk.last, disk.time);
         self.tail.clear();
     }

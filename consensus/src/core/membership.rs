@@ -28,12 +28,14 @@ impl Shared {
     ///
     /// Holdfast adds two conditions. The disk must be working, so that the member's vote can become
     /// durable. Neither the log nor the state may need repair, because a leader must be able to send
-    /// both. A member without state makes an exception for an heir (`repair.rs`).
+    /// both. A member without state campaigns only to transfer leadership (`repair.rs`). A member whose
+    /// directory is a copy campaigns only once its log has reached its vote floor.
     pub(crate) fn can_campaign(&self) -> bool {
         self.is_eligible_voter()
             && !self.disk.poisoned()
             && !self.write_stalled()
             && !self.has_corruption()
+            && self.is_up_to_date(self.log.last())
             && (self.repair.missing_state.is_none() || self.repair.heir.is_some())
     }
 

@@ -211,7 +211,7 @@ impl Progress {
     /// the peer commits nothing if those entries were lost. A heartbeat makes up for a lost notice.
     fn notify_commit(&mut self, to: MemberId, cx: &mut SendContext<'_>) {
         let sent = match self.state {
-            // An older build replies to a notice, which would end the probe without testing `next`.
+            // Where the logs match is unknown, so a notice would fail the consistency check.
             ProgressState::Probe { .. } => return,
             ProgressState::Replicate => self.next.prev(),
             ProgressState::Snapshot { .. } => self.matched.index,
@@ -414,7 +414,9 @@ impl Progress {
         let base = shared.log.base().index;
         let Some(meta) = shared.log.snapshot().filter(|m| m.last.index >= base).cloned() else {
             self.retry_at = shared.now + shared.config.heartbeat;
-            shared.lacks_snapshot |= self.is_responsive(shared.now, shared);
+            if self.is_responsive(shared.now, shared) {
+                shared.lack_snapshot.insert(to);
+            }
             shared.mark(Mark::NoSnapshotToOffer);
             return;
         };

@@ -10,7 +10,7 @@ use super::role::Role;
 use super::shared::Shared;
 use crate::damage::CorruptEntry;
 use crate::event::{Cut, Event, StepDown};
-use crate::fault::{NEVER_OLDER, REPLACEMENT, StopReason};
+use crate::fault::{NEVER_OLDER, Problem, StopReason};
 use crate::io::Effect;
 use crate::marks::Dropped;
 use crate::types::{HardState, LogId, Recovered, Seq};
@@ -109,12 +109,12 @@ impl Core {
         let durable = shared.disk.durable();
         let rolled_back = last.index < durable.index || hard.term < shared.disk.hard().term;
         if rolled_back {
-            return shared.stop(StopReason::NeedsOperator(format!(
+            return shared.stop(StopReason::NeedsOperator(Problem::or_replace(format!(
                 "the reopened log ends at {last} in {}, but {durable} in {} was durable and others \
-                 rely on it; put the log back as it was, {NEVER_OLDER}. {REPLACEMENT}",
+                 rely on it; put the log back as it was, {NEVER_OLDER}",
                 hard.term,
                 shared.disk.hard().term,
-            )));
+            ))));
         }
         shared.log.set_corrupt_entries(corrupt_entries, durable.index);
         let term_differs = last.index == durable.index && last.term != durable.term;

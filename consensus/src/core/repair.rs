@@ -39,8 +39,7 @@ const SENDERS_MAX: usize = 32;
 #[derive(Clone, Debug)]
 struct RepairRequest {
     to: MemberId,
-    wants: Vec<CorruptEntry>,
-    /// When to try the next member instead.
+    /// When to ask the next member too.
     deadline: Micros,
 }
 
@@ -49,6 +48,10 @@ struct RepairRequest {
 pub(crate) struct Repair {
     /// The id of the last request.
     request_id: u64,
+    /// What the last request asked for.
+    wants: Vec<CorruptEntry>,
+    /// The id of the first of the consecutive requests that asked for exactly that.
+    wanted_since: u64,
     pending: Option<RepairRequest>,
     /// Repaired entries that are being written to the log.
     writing: Vec<Entry>,
@@ -65,6 +68,10 @@ pub(crate) struct Repair {
     pub(super) missing_state: Option<Index>,
     /// While the state is missing: a candidate that this member has rejected only for its shorter log.
     pub(super) heir: Option<MemberId>,
+    /// An index that the store had applied in an earlier run. It becomes the commit index in the next step.
+    recalled_commit: Option<Index>,
+    /// When each member of the configuration last asked for a snapshot because it has no state.
+    stateless: BTreeMap<MemberId, Micros>,
 }
 
 /// The request for a snapshot that reaches `through`. No log has an entry at index zero, so peers
@@ -81,8 +88,9 @@ pub(crate) fn requested_snapshot(wants: &[CorruptEntry]) -> Option<Index> {
 impl Repair {
     /// Hashes the time-independent state, for the fingerprint.
     pub(crate) fn hash_state<H: Hasher>(&self, h: &mut H) {
-        let pending = self.pending.as_ref().map(|pending| (pending.to, &pending.wants));
+        let pending = self.pending.as_ref().map(|pending| pending.to);
         (self.request_id, pending, &self.writing, self.next_peer, &self.senders).hash(h);
+        (&self.wants, self.wanted_since).hash(h);
         self.missing_state.iter().for_each(|through| through.hash(h));
         self.heir.iter().for_each(|heir| heir.hash(h));
     }
@@ -97,6 +105,23 @@ impl Shared {
     /// True while this member needs entries or a snapshot from a peer.
     pub(crate) fn needs_repair(&self) -> bool {
         self.has_corruption() || self.repair.missing_state.is_some()
+    }
+
+    /// True if this member has no state, or if a peer has recently said so of itself. Such a peer repeats its request to
+    /// every member in turn, so a new leader knows it too.
+    pub(crate) fn lacks_state(&self, member: MemberId) -> bool {
+        if member == self.config.member {
+            return self.repair.missing_state.is_some();
+        }
+        let members = self.log.membership().1.members().len() as u64;
+        let longest_pause = BACKOFF_MAX + members * self.config.election_max;
+        self.repair.stateless.get(&member).is_some_and(|at| self.now < at + longest_pause)
+    }
+
+    fn record_stateless(&mut self, from: MemberId) {
+        let members = self.log.membership().1.members();
+        self.repair.stateless.insert(from, self.now);
+        self.repair.stateless.retain(|member, _| members.contains(member));
     }
 
     /// Records a pre-vote request that reaches a member without state and without a leader. If only such members
@@ -137,8 +162,12 @@ impl Shared {
         repair.next_peer = (next_peer + 1) % others.len();
         repair.request_id += 1;
         let request_id = repair.request_id;
+        if repair.wants != wants {
+            repair.wants.clone_from(&wants);
+            repair.wanted_since = request_id;
+        }
         let deadline = self.now + self.config.election_max;
-        repair.pending = Some(RepairRequest { to, wants: wants.clone(), deadline });
+        repair.pending = Some(RepairRequest { to, deadline });
         self.send_urgent(to, Message::Repair { ask: request_id, wants });
     }
 
@@ -249,6 +278,13 @@ impl Core {
         std::mem::replace(&mut repair.missing_state, through) != through
     }
 
+    /// Raises the commit index in the next step, for a store that has become readable after the start.
+    ///
+    /// Invariant (State Machine Safety): the store has applied this entry of the log, so it was committed.
+    pub(crate) const fn recall_commit(&mut self, index: Index) {
+        self.shared.repair.recalled_commit = Some(index);
+    }
+
     /// A member without state campaigns only for an heir, and leads only while it transfers leadership.
     ///
     /// Invariant (Leader Completeness): its log is intact, so its election is an ordinary one.
@@ -259,11 +295,13 @@ impl Core {
                 if let Some(heir) = shared.repair.heir.take() {
                     leader.transfer = Some(leader.new_transfer(heir, shared));
                 } else if leader.transfer.is_none() {
-                    self.step_down_for_corruption();
+                    self.step_down_for_corruption(StepDown::MissingState);
                 }
             }
             Role::Follower(_) if shared.leader.is_some() => shared.repair.heir = None,
-            _ if shared.repair.heir.is_none() => self.step_down_for_corruption(),
+            _ if shared.repair.heir.is_none() => {
+                self.step_down_for_corruption(StepDown::MissingState)
+            }
             _ => {}
         }
     }
@@ -271,12 +309,17 @@ impl Core {
     /// Times out the request in flight, and sends the next one when it is due.
     #[inline]
     pub(crate) fn check_repair_timer(&mut self) {
+        if let Some(index) = self.shared.repair.recalled_commit.take() {
+            self.shared.commit_through(index);
+        }
         if self.shared.repair.missing_state.is_some() {
             self.yield_without_state();
         }
         let shared = &mut self.shared;
         if !shared.needs_repair() {
             shared.repair.pending = None;
+            // No late reply may fill a later corruption of the same entries.
+            shared.repair.wants.clear();
             return;
         }
         if shared.repair.pending.as_ref().is_some_and(|pending| shared.now >= pending.deadline) {
@@ -288,20 +331,20 @@ impl Core {
         }
     }
 
-    /// Writes the usable entries of a repair reply to the log.
+    /// Writes the usable entries of a repair reply to the log, however late it is. The timer only
+    /// decides when to ask again.
     ///
     /// Invariant: an entry is accepted only if it was requested and is the original. The recorded
-    /// identity verifies that. If the identity is unknown, the sender has checked [`can_repair`].
-    pub(crate) fn on_repair_reply(&mut self, from: MemberId, request_id: u64, entries: &[Entry]) {
+    /// identity verifies that. If the identity is unknown, the sender has checked [`can_repair`]
+    /// against the same anchors that the last request had.
+    pub(crate) fn on_repair_reply(&mut self, request_id: u64, entries: &[Entry]) {
         let shared = &mut self.shared;
-        let current = request_id == shared.repair.request_id
-            && shared.repair.pending.as_ref().is_some_and(|pending| pending.to == from);
-        let Some(pending) = shared.repair.pending.take_if(|_| current) else {
+        if !(shared.repair.wanted_since..=shared.repair.request_id).contains(&request_id) {
             return shared.drop_with(Dropped::RepairNotAskedFor);
-        };
+        }
         let mut accepted: Vec<Entry> = Vec::new();
         for entry in entries {
-            let wanted = corrupt_at(&pending.wants, entry.id.index);
+            let wanted = corrupt_at(&shared.repair.wants, entry.id.index);
             if wanted.is_none() || wanted != shared.log.corrupt_at(entry.id.index) {
                 continue;
             }
@@ -316,8 +359,12 @@ impl Core {
         }
         let busy = shared.disk.poisoned() || !shared.repair.writing.is_empty();
         if accepted.is_empty() || busy {
-            return shared.on_repair_failed();
+            if request_id == shared.repair.request_id && shared.repair.pending.is_some() {
+                shared.on_repair_failed();
+            }
+            return;
         }
+        shared.repair.pending = None;
         shared.repair.failures = 0;
         shared.repair.writing.clone_from(&accepted);
         shared.effects.push(Effect::Repair { entries: accepted });
@@ -365,7 +412,7 @@ impl Core {
                 "the last entry {} of the log does not verify, and its checksum is lost: restart \
                  this member, which is then fenced until it is replaced",
                 shared.log.last(),
-            )));
+            ).into()));
         }
         if !shared.log.mark_corrupt(&known) {
             return;
@@ -380,31 +427,37 @@ impl Core {
         }
         let unrepairable = shared.is_only_member() && shared.repair.writing.is_empty();
         if unrepairable {
-            return shared.stop(StopReason::NeedsOperator(
-                "the log of this cluster's only member is corrupt: restart it to see the recovery options"
-                    .into(),
-            ));
+            return shared.stop(StopReason::NeedsOperator("the log of this cluster's only member is corrupt: restart it to see the recovery options"
+                    .into()));
         }
-        self.step_down_for_corruption();
+        self.step_down_for_corruption(StepDown::Damaged);
     }
 
     /// Becomes a follower, because a member with a corrupt entry neither leads nor campaigns. A
     /// leader first tells a caught-up voter to campaign, which saves an election timeout.
-    fn step_down_for_corruption(&mut self) {
+    fn step_down_for_corruption(&mut self, why: StepDown) {
         let shared = &mut self.shared;
         match &self.role {
             Role::Leader(leader) => {
                 leader.send_timeout_now_to_caught_up(shared);
-                self.step_down(StepDown::Damaged);
+                self.step_down(why);
             }
             Role::Candidate(_) | Role::PreCandidate(_) => self.become_follower(),
             Role::Follower(_) => {}
         }
     }
 
+    /// Records that a peer has no state, if it asks for a snapshot. The driver calls this for a request that it defers.
+    pub(crate) fn note_repair_request(&mut self, from: MemberId, wants: &[CorruptEntry]) {
+        if requested_snapshot(wants).is_some() {
+            self.shared.record_stateless(from);
+        }
+    }
+
     /// Handles a repair request. The leader offers a snapshot if it has compacted a requested
     /// entry. The replica driver reads and sends the other entries.
     pub(crate) fn on_repair_request(&mut self, from: MemberId, wants: &[CorruptEntry]) {
+        self.note_repair_request(from, wants);
         let Role::Leader(leader) = &mut self.role else { return };
         let shared = &mut self.shared;
         let base = shared.log.base().index;

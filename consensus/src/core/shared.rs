@@ -23,6 +23,7 @@ use crate::types::{
     FetchId, HardState, Index, LogId, MemberId, Micros, Recovered, Seq, Term, Ticket, TransferId,
 };
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// The snapshot transfer that this member is receiving.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,8 +74,10 @@ pub(crate) struct Shared {
     pub(crate) incoming_snapshot: Option<IncomingSnapshot>,
     /// The repair of corrupt entries from other members.
     pub(crate) repair: Repair,
-    /// A responsive follower needs a snapshot, and none reaches the log. The driver takes this flag.
-    pub(crate) lacks_snapshot: bool,
+    /// See [`Core::set_vote_floor`](super::Core::set_vote_floor).
+    pub(crate) vote_floor: LogId,
+    /// The responsive followers that need a snapshot, while none reaches the log. The driver takes them.
+    pub(crate) lack_snapshot: BTreeSet<MemberId>,
     /// True if this member cannot trust its stored state. It neither votes, campaigns, acknowledges
     /// nor follows.
     pub(crate) fenced: bool,
@@ -137,7 +140,8 @@ impl Shared {
             lease_grants: LeaseGrants::default(),
             incoming_snapshot: None,
             repair: Repair::default(),
-            lacks_snapshot: false,
+            vote_floor: LogId::default(),
+            lack_snapshot: BTreeSet::new(),
             fenced: false,
             last_fetch_id: FetchId(0),
             last_transfer_id: TransferId(0),

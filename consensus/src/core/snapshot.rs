@@ -12,6 +12,7 @@ use crate::io::Effect;
 use crate::marks::{Dropped, Mark};
 use crate::message::{LENT, Message, TransferState};
 use crate::types::{LogId, MemberId, SnapshotMeta, Term, TransferId};
+use std::collections::BTreeSet;
 
 impl Core {
     /// Handles a snapshot offer from the leader of the current term.
@@ -97,9 +98,15 @@ impl Core {
         self.shared.install(meta);
     }
 
-    /// True if this leader has had no snapshot for a follower since the last call.
-    pub(crate) fn take_snapshot_demand(&mut self) -> bool {
-        std::mem::take(&mut self.shared.lacks_snapshot)
+    /// The followers for which this leader has had no snapshot since the last call.
+    pub(crate) fn take_snapshot_demand(&mut self) -> BTreeSet<MemberId> {
+        std::mem::take(&mut self.shared.lack_snapshot)
+    }
+
+    /// True if this member leads, and the peer's last reply has reported low disk space.
+    pub(crate) fn is_peer_low_on_disk(&self, peer: MemberId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.peers.get(&peer).is_some_and(|progress| progress.low_disk)
     }
 
     /// Forgets an incoming transfer that was aborted.

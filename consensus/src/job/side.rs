@@ -254,7 +254,7 @@ fn read_wanted<R: LogReader>(
         let read = match reader.read(want.index, want.index, usize::MAX) {
             Ok(read) => read,
             Err(LogFault::Damaged { first, last, .. }) => {
-                corrupt.extend(reader.holes(first, last));
+                corrupt.extend(reader.corrupt(first, last));
                 continue;
             }
             Err(_) => continue,

@@ -238,7 +238,7 @@ impl MemoryLog {
             return Err(LogFault::Poisoned { detail: "this handle is older than a crash".into() });
         }
         if let Some(why) = &state.fenced {
-            return Err(LogFault::Held { why: why.clone() });
+            return Err(LogFault::Fenced { why: why.clone() });
         }
         if state.poisoned {
             return Err(LogFault::Poisoned { detail: "an earlier write failed".into() });
@@ -280,8 +280,8 @@ impl LogStore for MemoryLog {
             snapshot: self.disk.snapshots.newest(),
             commit: state.commit,
             boot: state.boot,
-            holes: state.corrupt.keys().map(|index| state.corrupt_entry(*index)).collect(),
-            held: state.fenced.clone(),
+            corrupt: state.corrupt.keys().map(|index| state.corrupt_entry(*index)).collect(),
+            fenced: state.fenced.clone(),
         }
     }
 
@@ -460,7 +460,7 @@ impl LogReader for MemoryLogReader {
         Ok(entries.expect("a log holds ordered entries").within(max_bytes))
     }
 
-    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
+    fn corrupt(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
         let state = locked(&self.state);
         (from.0..=to.0).map(|index| state.corrupt_entry(Index(index))).collect()
     }

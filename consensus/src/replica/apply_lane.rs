@@ -15,8 +15,9 @@ use crate::fault::{StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{ApplyDone, ApplyJob, Job};
 use crate::marks::Mark;
+use crate::reconcile::Mismatch;
 use crate::traits::{Applied, DiskPlan, LogStore, StateMachine};
-use crate::types::{Index, Micros};
+use crate::types::{Index, LogId, Micros};
 
 /// The maximum weight of the entries in one apply transaction.
 const APPLY_BYTES: usize = 4 << 20;
@@ -28,6 +29,8 @@ const RETRY_AFTER: Micros = 100_000;
 const RETRY_MAX: Micros = 5_000_000;
 /// The maximum retry delay while the disk is full.
 const RETRY_FULL: Micros = 1_000_000;
+/// The pause between two reopens of a store whose state is missing. The store may find its own files intact again.
+const RECHECK_AFTER: Micros = 1_000_000;
 /// The minimum delay before a checkpoint that the state machine requests. Checkpoints compete with
 /// the log for the disk.
 const EARLY_CHECKPOINT_DELAY: Micros = 100_000;
@@ -101,6 +104,8 @@ pub(super) struct ApplyLane {
     /// serves no reads until it has reached this one again.
     pub(super) floor: Index,
     failure: Option<StoreFailure>,
+    /// When a store whose state is missing is next reopened.
+    recheck_at: Option<Micros>,
     /// When the state machine should next try to reserve space, or `None` if it has no plan and
     /// is not low on space.
     reserve_at: Option<Micros>,
@@ -130,6 +135,7 @@ impl ApplyLane {
             just_opened: true,
             floor: applied.last.index,
             failure: None,
+            recheck_at: None,
             reserve_at: None,
             is_low: false,
             plan: None,
@@ -182,7 +188,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let is_log_durable = self.core.durable_last().index >= self.apply.applied.last.index;
         let poll_at = self.apply.checkpoint.map(|checkpoint| checkpoint.poll_at);
         if let Some(failure) = &self.apply.failure {
-            return failure.retry_at.or(poll_at.filter(|_| is_log_durable));
+            return failure
+                .retry_at
+                .or(poll_at.filter(|_| is_log_durable))
+                .or(self.apply.recheck_at);
         }
         let due = self.apply.dirty_since.map(|at| at + self.checkpoint_interval());
         let due = poll_at.or(due);
@@ -190,7 +199,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             due.filter(|_| is_log_durable && self.apply.applied.durable < self.apply.applied.last);
         let planned = self.apply.planned_checkpoint().filter(|_| is_log_durable);
         let resume_at = self.apply.paused_since.map(|_| self.now + PLAN_INTERVAL);
-        [due, planned, resume_at, self.apply.reserve_at].into_iter().flatten().min()
+        [due, planned, resume_at, self.apply.reserve_at, self.apply.recheck_at]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Starts the most urgent apply job if the lane is idle.
@@ -211,6 +223,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             if std::mem::take(&mut failure.reopen) {
                 return self.run_apply_job(JobKind::Reopen, ApplyJob::Reopen);
             }
+        }
+        if self.is_recheck_due() {
+            return self.run_apply_job(JobKind::Reopen, ApplyJob::Reopen);
         }
         if std::mem::take(&mut self.release_reserve) {
             return self.run_apply_job(JobKind::GiveRoom, ApplyJob::GiveRoom);
@@ -241,6 +256,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return self.run_apply_job(JobKind::MakeRoom, ApplyJob::MakeRoom);
         }
         self.pump_entries();
+    }
+
+    /// Schedules the next reopen of a store whose state is missing, and returns true once it is due.
+    ///
+    /// Invariant: a member does not wait for its peers alone, because the same fault may have struck all of them.
+    fn is_recheck_due(&mut self) -> bool {
+        let is_waiting = self.missing_state().is_some()
+            && !self.is_receiving()
+            && matches!(self.install, Install::Idle);
+        let at = self.apply.recheck_at.unwrap_or(self.now + RECHECK_AFTER);
+        self.apply.recheck_at = Some(at).filter(|at| is_waiting && *at > self.now);
+        is_waiting && at <= self.now
     }
 
     fn run_apply_job(&mut self, kind: JobKind, job: ApplyJob<L, M>) {
@@ -291,6 +318,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if from < first {
             return;
         }
+        // A store that has reopened empty may give up its files for a replay, so the log must keep these entries.
+        if self.is_compacting(from) {
+            return;
+        }
         let batch_end = Index(from.0.next_multiple_of(COMMON_DIGEST_INTERVAL));
         if std::mem::take(&mut self.apply.just_opened) {
             let replay_from = Index(from.0.saturating_sub(REPLAYED_ON_OPEN)).max(first);
@@ -337,6 +368,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn on_applied(&mut self, kind: JobKind, done: ApplyDone<M>) {
+        if kind == JobKind::Reopen && done.applied.last.index > self.core.commit() {
+            match self.check_against_log(done.applied.last) {
+                Ok(()) => self.core.recall_commit(done.applied.last.index),
+                Err(mismatch) => return self.stop(mismatch.into()),
+            }
+        }
         let before = self.apply.applied;
         self.apply.applied = done.applied;
         let through = done.applied.last;
@@ -406,6 +443,16 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
+    /// Makes the checks of a start for a store that could not be opened then.
+    fn check_against_log(&self, state: LogId) -> Result<(), Mismatch> {
+        let last = self.core.last();
+        match self.core.term_at(state.index) {
+            _ if state.index > last.index => Err(Mismatch::StateAhead { state, log: last }),
+            Some(log) if log != state.term => Err(Mismatch::StateDiverged { state, log }),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks whether the running checkpoint has finished. The entries that it covers may be
     /// compacted only then.
     fn track_checkpoint(&mut self, kind: JobKind) {
@@ -424,15 +471,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Handles a finished reopen job. A store that only waits for space may have stayed open.
     fn on_reopened(&mut self, before: Applied, applied: Applied) {
-        let fault = self.apply.fault().map(ToString::to_string).unwrap_or_default();
+        let fault =
+            self.apply.fault().map_or("its state was missing".to_owned(), ToString::to_string);
         self.apply.just_opened = true;
         self.abandon_restore();
         if applied.durable == applied.last {
             self.apply.dirty_bytes = 0;
             self.apply.dirty_since = None;
         }
-        // A full store is retried indefinitely, so report only retries that change its state.
-        if !self.apply.is_full() || applied.last != before.last {
+        // A full store and a missing state are retried indefinitely, so report only retries that change the state.
+        let is_endless = self.apply.is_full() || self.missing_state().is_some();
+        if !is_endless || applied.last != before.last {
             self.observe(Event::StoreReopened { fault, applied: applied.last.index });
         }
     }
@@ -460,14 +509,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return self.stop(StopReason::UnknownEntryType { at, kind });
         }
         let next = self.apply.applied.last.index.next();
+        // A restore reads the log to verify the successor of a doubtful store. It must start again after any fault.
+        let is_install = matches!(kind, JobKind::Restore | JobKind::Adopt);
         let compacted = matches!(fault, StoreFault::Log(_)) && next < self.core.first();
-        if compacted {
+        if compacted && !is_install {
             // The log was reset before the job read it. The snapshot covers these entries.
             return self.mark(Mark::ApplyOvertakenByReset);
         }
-        if let StoreFault::Log(fault) = &fault
-            && self.report_corruption(fault)
-        {
+        let awaits_repair = matches!(&fault, StoreFault::Log(it) if self.report_corruption(it));
+        if awaits_repair && !is_install {
             // The store is healthy. Applying resumes once the corrupt entry is repaired.
             return;
         }
@@ -504,8 +554,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         });
         failure.goal = failure.goal.max(goal);
         let full = matches!(fault, StoreFault::Full { .. });
-        if full {
-            // Never time out on a full disk. The store recovers once there is space.
+        // Each attempt to read a bad sector can take long. A file that stays unreadable is replaced, or fails its reopen.
+        let is_unread = matches!(fault, StoreFault::Unreadable { .. }) && kind != JobKind::Reopen;
+        if full || awaits_repair || is_unread {
+            // Never time out while the store waits for space, for a repair or for its successor.
             failure.since = now;
         }
         if now.saturating_sub(failure.since) >= self.config.store_retry {

@@ -3,17 +3,17 @@
 
 use super::Replica;
 use super::calls::{CallState, LOST_LEADER_GRACE, Origin};
-use crate::change::{Change, ChangeRefusal};
+use crate::change::ChangeRefusal;
 use crate::event::RoleKind;
 use crate::fault::Refusal;
 use crate::message::Outcome;
 use crate::replica::ReplicaEffect;
 use crate::traits::{LogStore, StateMachine};
-use crate::types::{Micros, Ticket};
+use crate::types::{Membership, Micros, Ticket};
 use bytes::Bytes;
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
-    /// Starts a membership change, if this replica is the leader. `ticket` then completes like a
+    /// Starts a change to the membership `to`, if this replica is the leader. `ticket` then completes like a
     /// call. The outcome is [`Outcome::Committed`] with the entry of the final (not the joint)
     /// configuration, or [`Outcome::NotCommitted`] if a later leader replaced the change. Otherwise
     /// it is [`Outcome::Unknown`], and the current configuration eventually shows the result.
@@ -24,7 +24,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         &mut self,
         now: Micros,
         ticket: Ticket,
-        change: &Change,
+        to: &Membership,
         deadline: Micros,
         out: &mut Vec<ReplicaEffect<L, M>>,
     ) -> Result<(), ChangeRefusal> {
@@ -33,7 +33,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         self.now = self.now.max(now);
         let mut effects = Vec::new();
-        let appended = self.core.change(self.now, change, &mut effects);
+        let appended = self.core.change(self.now, to, &mut effects);
         if let Ok(at) = appended {
             self.calls.admit(Origin::Local(ticket), deadline, 0, CallState::Changing(at));
         }

@@ -17,7 +17,7 @@
 
 use super::Replica;
 use crate::comparison::{Compared, Difference, DigestReport, Finding, StateAt, judge};
-use crate::fault::{REPLACEMENT, StopReason};
+use crate::fault::{Problem, StopReason};
 use crate::marks::Mark;
 use crate::message::SendLane;
 use crate::traits::{Applied, LogStore, StateMachine};
@@ -238,10 +238,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.comparison.result.dispute = None;
                 self.comparison.result.contradiction = Some(difference);
                 self.mark(Mark::UnexpectedState);
-                self.stop(StopReason::NeedsOperator(format!(
+                self.stop(StopReason::NeedsOperator(Problem::or_replace(format!(
                     "{why}. Keep its directory and rebuild its state from the snapshot and \
-                     log. {REPLACEMENT}"
-                )));
+                     log"
+                ))));
             }
         }
     }

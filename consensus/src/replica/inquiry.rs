@@ -13,9 +13,6 @@
 //!
 //! Invariant (at most once): a command is forwarded again only after the process that was to append
 //! it has used up its ticket. A restarted process never leads the same term again.
-//!
-//! Members up to release 0.1.5 act the same, except that they do not repeat a response. The sender
-//! still finds a unique command among the entries that it applies.
 
 use super::Replica;
 use super::calls::{CallState, LEADER_RETRY, ticket};

@@ -11,6 +11,7 @@
 use super::Replica;
 use super::retention::Loan;
 use crate::event::Event;
+use crate::fault::Problem;
 use crate::fault::{LogFault, StopReason, StoreFault};
 use crate::io::{Input, Persist};
 use crate::job::{Job, Lane, LogDone, LogJob, LogResult, SideDone, SideJob};
@@ -164,6 +165,11 @@ impl<L: LogStore> LogLane<L> {
             .any(|kind| matches!(kind, Some(JobKind::Reset { .. })))
             || self.failed.is_some()
             || self.queue.iter().any(|q| matches!(q, Queued::Reset { .. }))
+    }
+
+    /// True if a compaction is waiting or in flight.
+    pub(super) const fn is_compacting(&self) -> bool {
+        self.compact.is_some() || matches!(self.in_flight, Some(JobKind::Compact))
     }
 
     /// Restarts the watermark timer.
@@ -380,18 +386,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 self.log.on_written(self.now);
                 self.feed(Input::Repaired { filled });
             }
-            LogResult::Reopened(recovered) if recovered.held.is_some() => {
+            LogResult::Reopened(recovered) if recovered.fenced.is_some() => {
                 // The reopened log is fenced: it may have lost votes or acknowledged entries.
-                let why = recovered.held.unwrap_or_default();
-                self.stop(StopReason::NeedsOperator(why));
+                let why = recovered.fenced.unwrap_or_default();
+                self.stop(StopReason::NeedsOperator(Problem::of_fence(&why)));
             }
             LogResult::Reopened(recovered) => {
                 let fault = self.log.failed.take().map(|f| f.fault.to_string());
                 self.log.generation += 1;
                 self.log.ready_spare = None;
                 self.observe(Event::LogReopened { fault: fault.unwrap_or_default() });
-                let Recovered { last, hard, holes, .. } = *recovered;
-                self.feed(Input::Reopened { last, hard, holes });
+                let Recovered { last, hard, corrupt, .. } = *recovered;
+                self.feed(Input::Reopened { last, hard, corrupt });
             }
             LogResult::Compacted { first } => {
                 if first > self.core.first() {

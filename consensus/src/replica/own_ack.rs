@@ -1,6 +1,6 @@
 //! The leader reports the durable end of its own log to its followers.
 //!
-//! This is a Holdfast extension for [rollback detection](crate::testimony). The leader counts its
+//! This is a Holdfast extension for [rollback detection](crate::peer_records). The leader counts its
 //! own log towards each commit, but AppendEntries does not say how much of that log is durable. If
 //! the leader restarted from an older copy of its data directory with the same term, no peer could
 //! notice. It could then help elect a member that lacks committed entries.

@@ -216,6 +216,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if self.core.leader().is_some() {
             return None;
         }
+        if let Some(floor) = self.core.unmet_vote_floor() {
+            return Some(format!(
+                "no leader is known; this data directory is a copy, so it votes only for a member \
+                 whose log reaches {floor}. Start or repair the member that has this log"
+            ));
+        }
         let missing: Vec<String> = self.ready.missing.iter().map(|m| self.name(*m)).collect();
         Some(if missing.is_empty() {
             "no leader is known".into()

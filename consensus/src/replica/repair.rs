@@ -8,12 +8,13 @@ use super::Replica;
 use crate::core::{can_repair, requested_snapshot};
 use crate::damage::{CorruptEntry, corrupt_at};
 use crate::event::{Event, RoleKind};
+use crate::fault::Problem;
 use crate::fault::{LogFault, StopReason};
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
 use crate::marks::Mark;
 use crate::message::{Message, SendLane};
-use crate::testimony::FORGOTTEN;
+use crate::peer_records::is_rollback;
 use crate::traits::{LogReader, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Membership, Recovered};
 use std::collections::{BTreeMap, VecDeque};
@@ -61,10 +62,10 @@ pub fn refuse_alone(recovered: &Recovered, member: MemberId) -> Result<(), StopR
     let is = |alone: fn(&Membership, MemberId) -> bool| {
         current.is_some_and(|(_, membership)| alone(membership, member))
     };
-    let why = match (&recovered.held, recovered.holes.as_slice()) {
+    let why = match (&recovered.fenced, recovered.corrupt.as_slice()) {
         (Some(_), _) if !is(Membership::is_sole_voter) => return Ok(()),
-        (Some(why), _) if why.starts_with(FORGOTTEN) => {
-            return Err(StopReason::NeedsOperator(why.clone()));
+        (Some(why), _) if is_rollback(why) => {
+            return Err(StopReason::NeedsOperator(Problem::of_fence(why)));
         }
         (Some(why), _) => why.clone(),
         (None, []) => return Ok(()),
@@ -75,11 +76,14 @@ pub fn refuse_alone(recovered: &Recovered, member: MemberId) -> Result<(), StopR
         }
         (None, [one]) => format!("log entry {} is corrupt", one.index),
     };
-    Err(StopReason::NeedsOperator(format!(
-        "{why}, and the cluster has no other member to repair the log from. The log was not \
+    Err(StopReason::NeedsOperator(
+        format!(
+            "{why}, and the cluster has no other member to repair the log from. The log was not \
          changed. Put the data directory back from a copy that was made before the \
          corruption; entries written after that copy are lost",
-    )))
+        )
+        .into(),
+    ))
 }
 
 impl<L: LogStore, M: StateMachine> Replica<L, M> {
@@ -125,9 +129,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let needed = requested_snapshot(&wants).or(is_compacted.then_some(base));
         match needed {
             Some(through) if through > self.snapshot_index() => {
+                self.core.note_repair_request(from, &wants);
                 if self.core.role() == RoleKind::Leader || self.may_send_repair_snapshot(from) {
                     self.repair_requests.deferred.insert(from, RepairRequest { from, ask, wants });
-                    self.supply_snapshot(through);
+                    self.supply_snapshot(from, through);
                 }
                 return;
             }
@@ -187,7 +192,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             })
         });
         if !damaged.is_empty() {
-            self.feed(Input::Damaged { holes: damaged });
+            self.feed(Input::Damaged { corrupt: damaged });
         }
         self.send(to, Message::RepairReply { ask, entries }, SendLane::Bulk);
     }
@@ -195,7 +200,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Reports the corrupt entries in `fault` to the core. Returns true if any of them is new.
     pub(super) fn report_corruption(&mut self, fault: &LogFault) -> bool {
         let LogFault::Damaged { first, last, .. } = fault else { return false };
-        let mut found = self.reader.holes(*first, *last);
+        let mut found = self.reader.corrupt(*first, *last);
         let known = self.core.corrupt_entries();
         found.retain(|corrupt| {
             known.binary_search_by_key(&corrupt.index, |known| known.index).is_err()
@@ -204,7 +209,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return false;
         }
         self.mark(Mark::DamageMetByARead);
-        self.feed(Input::Damaged { holes: found });
+        self.feed(Input::Damaged { corrupt: found });
         true
     }
 

@@ -8,7 +8,6 @@
 //! Sizes are those of whole segments, because padding can far exceed small entries.
 
 use super::{Replica, ReplicaConfig};
-use crate::core::PeerStatus;
 use crate::traits::{LogReader, LogSpace, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Micros};
 
@@ -171,8 +170,24 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn limit_for(&self, state_bytes: u64) -> u64 {
+        self.unbudgeted_limit_for(state_bytes).min(self.log_share())
+    }
+
+    fn unbudgeted_limit_for(&self, state_bytes: u64) -> u64 {
         let target = self.apply.plan.map_or(u64::MAX, |plan| plan.log_target);
-        state_bytes.min(target).max(self.retention.policy.min_log_bytes).min(self.log_share())
+        state_bytes.min(target).max(self.retention.policy.min_log_bytes)
+    }
+
+    /// The most log that the disk budget allows for a follower that is catching up.
+    fn catch_up_share(&self) -> u64 {
+        let loan = self.apply.plan.map_or(0, |plan| plan.log_loan);
+        self.log_share().saturating_add(loan.saturating_sub(self.uncovered_bytes()))
+    }
+
+    /// The log that the leader retains for such a follower, given a multiple of the limit.
+    fn catch_up_bytes(&self, factor: u64) -> u64 {
+        let limit = self.unbudgeted_limit_for(self.state_bytes());
+        limit.saturating_mul(factor).min(self.catch_up_share())
     }
 
     fn log_share(&self) -> u64 {
@@ -243,19 +258,20 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn excess_through(&self, snapshot: Index) -> Index {
         let (limit, since) = (self.log_limit(), self.uncovered_bytes());
         let (usual, catching_up) = match self.pressure() {
-            Pressure::None if self.retention.policy.fixed_kept_entries => (u64::MAX, u64::MAX),
+            Pressure::None if self.retention.policy.fixed_kept_entries => {
+                (u64::MAX, self.catch_up_share())
+            }
             Pressure::None => (
                 limit.saturating_sub(since).max(self.limit_for(0)),
-                limit.saturating_mul(CATCH_UP_FACTOR),
+                self.catch_up_bytes(CATCH_UP_FACTOR),
             ),
             // Watches read the log too, so the newest segment stays while writes continue.
-            Pressure::Filling => (self.retention.negligible_bytes(), limit),
+            Pressure::Filling => (self.retention.negligible_bytes(), self.catch_up_bytes(1)),
             Pressure::Full => (0, 0),
         };
         // Segments are retained whole, so at least one stays.
         let share = self.log_share().saturating_sub(since).max(1);
-        let (usual, catching_up) = (usual.min(share), catching_up.min(self.log_share()));
-        let wanted = self.retention.bound_retaining(usual, snapshot);
+        let wanted = self.retention.bound_retaining(usual.min(share), snapshot);
         if wanted == Index(0) {
             return wanted;
         }
@@ -263,21 +279,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         spared.max(self.retention.bound_retaining(catching_up, snapshot))
     }
 
-    /// The lowest index after which any follower may continue from this log, within the log's limits. That includes
-    /// one that is away, even if this leader has never heard how far it is.
-    pub(super) fn needed_by_followers(&self) -> Option<Index> {
+    /// The lowest index after which any member may continue from this log, within the log's limits. That includes one
+    /// that is away.
+    pub(super) fn needed_by_members(&self) -> Index {
         let oldest = self.core.last().index.0.saturating_sub(self.retention.policy.max_log_entries);
-        let can_continue = |peer: &PeerStatus| {
-            peer.match_index == Index(0) || peer.match_index.next() >= self.core.first()
+        let within = |index: Index, bytes| {
+            index
+                .max(self.retention.bound_retaining(bytes, self.covered_index()))
+                .max(Index(oldest))
         };
-        let needed = |peer: PeerStatus| {
-            let is_responsive = peer.silent.is_some_and(|silent| silent < FOLLOWER_SILENT);
-            let bytes =
-                self.log_limit().saturating_mul(if is_responsive { CATCH_UP_FACTOR } else { 1 });
-            let within_limit = self.retention.bound_retaining(bytes, self.covered_index());
-            peer.match_index.max(within_limit).max(Index(oldest))
-        };
-        self.core.peers(self.now).into_iter().filter(can_continue).map(needed).min()
+        let by_any = within(self.replicated.through, self.log_limit());
+        let bytes = self.catch_up_bytes(CATCH_UP_FACTOR);
+        self.slowest_follower().map_or(by_any, |index| within(index, bytes).min(by_any))
     }
 
     /// The lowest index after which a responsive follower will continue from this log.
@@ -285,12 +298,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let peers = self.core.peers(self.now).into_iter();
         peers
             .filter(|peer| peer.silent.is_some_and(|silent| silent < FOLLOWER_SILENT))
-            .map(|peer| {
-                let shipped = self.shipped.get(&peer.member).map_or(Index(0), |(index, _)| *index);
-                self.shipping
-                    .get(&peer.member)
-                    .map_or(peer.match_index.max(shipped), |s| s.meta.last.index)
-            })
+            .map(|peer| self.continues_after(&peer))
             .filter(|index| index.next() >= self.core.first())
             .min()
     }

@@ -123,6 +123,20 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
+    /// Aborts the transfers whose receivers could not continue from the log afterwards. One that only repairs a
+    /// member's state or entries continues, because that member has the rest of the log.
+    pub(super) fn abort_passed_transfers(&mut self) {
+        let base = self.core.first().prev();
+        if self.shipping.values().all(|shipping| shipping.meta.last.index >= base) {
+            return;
+        }
+        for peer in self.core.peers(self.now) {
+            if self.continues_after(&peer).max(peer.match_index) < base {
+                self.end_shipping(peer.member, false);
+            }
+        }
+    }
+
     /// Sends due offers, aborts transfers that have timed out, and starts reads.
     pub(super) fn pump_shipping(&mut self) {
         let now = self.now;

@@ -18,7 +18,7 @@ use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
 use crate::marks::Mark;
 use crate::traits::{LogStore, StateMachine};
-use crate::types::{Index, Micros, SnapshotMeta};
+use crate::types::{Index, MemberId, Micros, SnapshotMeta};
 
 /// Pause before a snapshot that failed is tried again.
 const RETRY_AFTER: Micros = 5_000_000;
@@ -36,6 +36,10 @@ const COOLDOWN_MAX: Micros = 60_000_000;
 /// much as the last snapshot. The log stays bounded, and snapshots write about as many bytes as the
 /// entries themselves.
 const OVERDUE_FACTOR: u64 = 8;
+/// After a snapshot, a peer that is low on disk space waits for the next one for this many times as
+/// long as it took, and at least for the minimum.
+const LOW_PEER_FACTOR: Micros = 20;
+const LOW_PEER_PAUSE_MIN: Micros = 20_000_000;
 
 /// The state of local snapshots and compaction.
 #[derive(Debug, Default)]
@@ -64,6 +68,8 @@ pub(super) struct Build {
     pinned: Index,
     /// By this time, the last snapshot has been offered to the peers that wait for it.
     offered_by: Micros,
+    /// Until this time, no snapshot is written for a peer that is low on disk space.
+    low_peers_wait_until: Micros,
 }
 
 impl Build {
@@ -93,8 +99,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// Writes a snapshot for a peer that needs one through this index, unless one is in progress.
-    pub(super) fn supply_snapshot(&mut self, through: Index) {
-        if !self.build.busy && through <= self.apply.applied.last.index {
+    ///
+    /// Invariant: a peer that reports low disk space costs a bounded share of this member's time. It still gets a
+    /// snapshot now and then, because a smaller state may be what frees its disk.
+    pub(super) fn supply_snapshot(&mut self, peer: MemberId, through: Index) {
+        let must_wait =
+            self.core.is_peer_low_on_disk(peer) && self.now < self.build.low_peers_wait_until;
+        if !self.build.busy && !must_wait && through <= self.apply.applied.last.index {
             self.request_snapshot();
         }
     }
@@ -102,14 +113,16 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Acts on the core's demand for a snapshot, and forgets one that the log has passed. The state machine
     /// removes its file.
     pub(super) fn pump_snapshot_demand(&mut self) {
-        let (is_wanted, base) = (self.core.take_snapshot_demand(), self.core.first().prev());
+        let waiting = self.core.take_snapshot_demand();
+        let base = self.core.first().prev();
         if !self.snapshots_on_demand() || self.snapshot_index() >= base {
             return;
         }
         self.newest_snapshot = None;
         self.build.unreadable = false;
-        if is_wanted {
-            self.supply_snapshot(base);
+        self.abort_passed_transfers();
+        for peer in waiting {
+            self.supply_snapshot(peer, base);
         }
     }
 
@@ -247,6 +260,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                     .max(minimum)
                     .min(COOLDOWN_MAX);
                 self.build.cooldown_until = self.now.saturating_add(cooldown);
+                let pause = took.saturating_mul(LOW_PEER_FACTOR).max(LOW_PEER_PAUSE_MIN);
+                self.build.low_peers_wait_until = self.now.saturating_add(pause);
                 self.observe(Event::SnapshotTaken { last: meta.last, bytes: meta.bytes });
                 self.record_snapshot(&meta);
                 self.retention.snapshot_growth = self.build.pinned_growth;
@@ -300,12 +315,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
+    /// True if a compaction that has not finished may discard this entry.
+    pub(super) fn is_compacting(&self, index: Index) -> bool {
+        let requested = self.build.compacted_by_count.max(self.build.compacted_by_size);
+        index <= requested && self.log.is_compacting()
+    }
+
     /// Requests a compaction if it would discard more than the last one. Its bound is the lowest
     /// of:
     ///
     /// - the store's durable index;
     /// - the [covered index](Self::covered_index), less `kept_entries`;
-    /// - with snapshots on demand, what [followers have yet to receive](Self::needed_by_followers);
+    /// - with snapshots on demand, what [other members have yet to receive](Self::needed_by_members);
     /// - any snapshot in transfer or just sent, because its receiver will need the entries after it.
     ///
     /// The log's size limit overrides all but the first, which only save work.
@@ -325,7 +346,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let bounds = shipping.chain(self.awaited_snapshot());
         let mut through = bounds.fold(tail.min(self.apply.applied.durable.index), Index::min);
         if through > self.build.compacted_by_count && self.snapshots_on_demand() {
-            through = self.needed_by_followers().map_or(through, |index| index.min(through));
+            through = through.min(self.needed_by_members());
         }
         if through >= self.core.first() && through > self.build.compacted_by_count {
             self.build.compacted_by_count = through;

@@ -1,6 +1,7 @@
 //! The startup check that the log, the snapshot and the state machine are consistent.
 
 use crate::fault::StopReason;
+use crate::fault::{Problem, Remedy};
 use crate::reconcile::Mismatch;
 use crate::traits::{Applied, LogStore};
 use crate::types::Recovered;
@@ -14,7 +15,7 @@ pub(super) fn reconcile<L: LogStore>(
     applied: Applied,
 ) -> Result<Recovered, StopReason> {
     let recovered = log.recovered();
-    if recovered.held.is_some() {
+    if recovered.fenced.is_some() {
         // A fenced log may be incomplete, so it cannot be checked. It must not be modified.
         return Ok(recovered);
     }
@@ -37,7 +38,7 @@ impl From<Mismatch> for StopReason {
         let detail = mismatch.to_string();
         match mismatch {
             Mismatch::StateDiverged { state, .. } => Self::Diverged { at: state.index, detail },
-            _ => Self::NeedsOperator(detail),
+            _ => Self::NeedsOperator(Problem::new(detail, Remedy::Replace)),
         }
     }
 }

@@ -24,7 +24,6 @@ pub(super) struct Window {
     /// False until a chunk has arrived. The first offset may be too low, while a partial file is being opened.
     is_flowing: bool,
     /// The bytes that may still be sent in vain. It limits the window, so a lossy link ends at one chunk at a time.
-    /// So does a receiver of an older release, if it keeps dropping the chunks that arrive while it writes.
     spare: u64,
     pub(super) advanced_at: Micros,
     /// A decaying maximum of the time between two advances.

@@ -67,7 +67,7 @@ fn inquiry_at_a_restarted_leader_causes_no_retry() {
     world.check_converged();
 }
 
-/// Members up to release 0.1.5 ignore a repeated ticket.
+/// The sender finds its command among the entries that it applies.
 #[test]
 fn unique_write_needs_no_repeated_response() {
     let (mut world, ..) = write_while_losing(VALUES[1], is_response);

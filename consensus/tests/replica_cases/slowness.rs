@@ -112,7 +112,7 @@ fn change_that_needs_a_lagging_member_is_rejected() {
     let check = |stays: usize| {
         let mut voters = [leader, stays].map(|node| world.members[node].id.0);
         voters.sort_unstable();
-        core(&world, leader).check_change(&crate::scenario::change(&members_of(&voters, &[])))
+        core(&world, leader).check_change(&members_of(&voters, &[]))
     };
     let silent = vec![format!("n{}", lagging + 1)];
     assert_eq!(check(lagging), Err(ChangeRefusal::NoMajority { silent }));

@@ -7,7 +7,7 @@
 mod clocks;
 
 use super::names::{name, with_script_names};
-use crate::scenario::{SafetyChecker, Stable, Write, change};
+use crate::scenario::{SafetyChecker, Stable, Write};
 use holdfast_consensus::core::Core;
 use holdfast_consensus::entries::Entries;
 use holdfast_consensus::event::{Event, RoleKind};
@@ -449,7 +449,7 @@ impl Cluster {
     }
 
     pub(super) fn configure(&mut self, id: MemberId, to: &Membership) -> Result<(), String> {
-        let started = self.act(id, |core, now, out| core.change(now, &change(to), out))?;
+        let started = self.act(id, |core, now, out| core.change(now, to, out))?;
         if let Err(why) = started {
             self.record_rejection(id, &why.to_string());
         }

@@ -172,8 +172,8 @@ impl Stable {
             snapshot: self.snapshot.clone(),
             commit: self.floor,
             boot: 1,
-            holes: Vec::new(),
-            held: None,
+            corrupt: Vec::new(),
+            fenced: None,
         }
     }
 }

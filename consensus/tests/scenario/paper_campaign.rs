@@ -63,17 +63,6 @@ fn early_request_is_for_the_term_after_its_last_entry() {
     assert_eq!(sent(&rig.deliver(C, early((4, 1)))), [(C, vote(5, false, 5, false))]);
 }
 
-#[test]
-fn older_build_is_asked_again_once_the_vote_is_durable() {
-    let rejection = vote(4, false, EARLY.0, false);
-    let ordinary = vote_request(5, false, (4, 1), false);
-    let mut rig = Rig::follower(3, 4, &[(4, 1)]);
-    campaign(&mut rig);
-    assert_eq!(sent(&rig.deliver(B, rejection.clone())), []);
-    assert_eq!(sent(&rig.sync()), [(B, ordinary.clone())]);
-    assert_eq!(sent(&rig.deliver(C, rejection)), [(C, ordinary)]);
-}
-
 /// Member C of five, which follows E, and its election timeout.
 fn third_of_five() -> (Rig, Option<Micros>) {
     let mut rig = Rig::with(CoreConfig::new(C), recovered(in_term(4), &voters(5), &[(4, 1)]));

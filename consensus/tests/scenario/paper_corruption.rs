@@ -21,16 +21,16 @@ fn unknown(index: u64) -> CorruptEntry {
 }
 
 /// One of three voters in term 4, whose log is [`LOG`] with these entries corrupt.
-fn with_corruption(holes: &[CorruptEntry]) -> Rig {
+fn with_corruption(corrupt: &[CorruptEntry]) -> Rig {
     let base = recovered(in_term(4), &voters(3), &LOG);
-    let lost = |index: u64| holes.iter().any(|h| h.index.0 == index && h.known.is_none());
+    let lost = |index: u64| corrupt.iter().any(|h| h.index.0 == index && h.known.is_none());
     let mut terms: Vec<LogId> = Vec::new();
     for (term, index) in LOG {
         if !lost(index) && terms.last().is_none_or(|run| run.term.0 < term) {
             terms.push(LogId::new(term, index));
         }
     }
-    Rig::with(CoreConfig::new(ME), Recovered { terms, holes: holes.to_vec(), ..base })
+    Rig::with(CoreConfig::new(ME), Recovered { terms, corrupt: corrupt.to_vec(), ..base })
 }
 
 /// The repair requests sent, as (receiver, request id, indexes).
@@ -107,11 +107,10 @@ fn known_entry_is_repaired_without_leader() {
     let mut rig = with_corruption(&[known(3, 5)]);
     let (to, request_id, wants) = next_request(&mut rig, &[]);
     assert_eq!(wants, [5]);
-    // A reply with the wrong sender, request id or content is ignored.
+    // A reply with the wrong request id or content is ignored.
     let forged = Entry { time: 99, ..entry(3, 5) };
     let other = if to == B { C } else { B };
     let reply = |e: Entry, ask| Message::RepairReply { ask, entries: vec![e] };
-    assert_eq!(written(&rig.deliver(other, reply(entry(3, 5), request_id))), []);
     assert_eq!(written(&rig.deliver(to, reply(entry(3, 5), request_id + 7))), []);
     let out = rig.deliver(to, reply(forged, request_id));
     assert_eq!(written(&out), []);
@@ -124,6 +123,33 @@ fn known_entry_is_repaired_without_leader() {
     assert_eq!(rig.core.durable(), LogId::new(4, 7));
     rig.after(2_000_000);
     assert_eq!(rig.core.role(), RoleKind::PreCandidate, "the member may campaign again");
+}
+
+#[test]
+fn late_reply_repairs_an_entry() {
+    for corrupt in [known(3, 5), unknown(5)] {
+        let mut rig = with_corruption(&[corrupt]);
+        let (distant, ask, _) = next_request(&mut rig, &[]);
+        for _ in 0..3 {
+            next_request(&mut rig, &[]);
+        }
+        let reply = Message::RepairReply { ask, entries: vec![entry(3, 5)] };
+        assert_eq!(written(&rig.deliver(distant, reply.clone())), [LogId::new(3, 5)]);
+        assert_eq!(written(&rig.deliver(distant, reply)), [], "it is written once");
+    }
+}
+
+/// The sender of an entry of unknown identity vouches for it only with respect to the request.
+#[test]
+fn late_reply_to_another_request_is_dropped() {
+    let mut rig = with_corruption(&[known(3, 5), unknown(6)]);
+    let (to, ask, _) = next_request(&mut rig, &[]);
+    rig.deliver(to, Message::RepairReply { ask, entries: vec![entry(3, 5)] });
+    let out = rig.step(Input::Repaired { filled: vec![Index(5)] });
+    let (_, next, _) = next_request(&mut rig, &out);
+    let reply = |ask| Message::RepairReply { ask, entries: vec![entry(3, 6)] };
+    assert_eq!(written(&rig.deliver(to, reply(ask))), []);
+    assert_eq!(written(&rig.deliver(to, reply(next))), [LogId::new(3, 6)]);
 }
 
 /// The log time of a corrupt last entry is unknown until it is repaired. The repair must restore
@@ -178,7 +204,7 @@ fn adjacent_corrupt_entries_share_anchor() {
 #[test]
 fn member_without_configuration_repairs_from_contacts() {
     let base = recovered(in_term(4), &voters(3), &LOG);
-    let lost = Recovered { memberships: Vec::new(), holes: vec![known(1, 1)], ..base };
+    let lost = Recovered { memberships: Vec::new(), corrupt: vec![known(1, 1)], ..base };
     let mut rig = Rig::with(CoreConfig::new(ME), lost);
     for _ in 0..20 {
         assert_eq!(repair_requests(&rig.after(1_000_000)), []);
@@ -224,7 +250,7 @@ fn corrupt_leader_transfers_leadership() {
     let mut rig = Rig::leader(3, 5, &LOG[..4]);
     rig.deliver(B, ack(5, 1, (5, 5)));
     assert_eq!(rig.core.commit(), Index(5));
-    let out = rig.step(Input::Damaged { holes: vec![known(2, 3)] });
+    let out = rig.step(Input::Damaged { corrupt: vec![known(2, 3)] });
     assert!(matches!(sent_to(&out, B)[0], Message::TimeoutNow { .. }), "{out:?}");
     let why = StepDown::Damaged;
     assert!(events(&out).contains(&Event::SteppedDown { term: Term(5), why }));
@@ -237,7 +263,7 @@ fn cached_entry_is_repaired_from_memory() {
     let mut rig = Rig::follower(3, 4, &LOG);
     rig.deliver(B, append(4, 1, (4, 7), 7, &[(4, 8), (4, 9)]));
     rig.sync();
-    let out = rig.step(Input::Damaged { holes: vec![unknown(8)] });
+    let out = rig.step(Input::Damaged { corrupt: vec![unknown(8)] });
     assert_eq!(written(&out), [LogId::new(4, 8)]);
     assert_eq!(rig.core.durable().index, Index(7));
     rig.step(Input::Repaired { filled: vec![Index(8)] });
@@ -247,7 +273,7 @@ fn cached_entry_is_repaired_from_memory() {
 #[test]
 fn unknown_last_entry_stops_member() {
     let mut rig = Rig::follower(3, 4, &LOG);
-    let out = rig.step(Input::Damaged { holes: vec![unknown(7)] });
+    let out = rig.step(Input::Damaged { corrupt: vec![unknown(7)] });
     assert!(matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_)))), "{out:?}");
 }
 
@@ -350,8 +376,8 @@ fn repair_snapshot_raises_term_without_setting_leader() {
 fn fenced_member_neither_responds_nor_campaigns() {
     // The fenced log has lost its term too.
     let base = recovered(in_term(0), &voters(3), &LOG);
-    let held = Some("its hard state cannot be proved".to_owned());
-    let mut rig = Rig::with(CoreConfig::new(ME), Recovered { held, ..base });
+    let fenced = Some("its hard state cannot be proved".to_owned());
+    let mut rig = Rig::with(CoreConfig::new(ME), Recovered { fenced, ..base });
     assert_eq!(rig.core.next_deadline(), None);
     let mut out = rig.deliver(B, vote_request(9, false, (9, 9), false));
     out.extend(rig.deliver(B, append(9, 1, (4, 7), 7, &[(9, 8)])));
@@ -367,9 +393,9 @@ fn reopen_replaces_corrupt_entry_list() {
     let mut rig = with_corruption(&[known(3, 5)]);
     let fault = holdfast_consensus::fault::LogFault::Poisoned { detail: "test".into() };
     rig.step(Input::PersistFailed { at: Seq(1), fault });
-    let holes =
+    let corrupt =
         vec![known(2, 3), CorruptEntry { index: Index(9), known: Some(Identity::default()) }];
-    rig.step(Input::Reopened { last: LogId::new(4, 7), hard: in_term(4), holes });
+    rig.step(Input::Reopened { last: LogId::new(4, 7), hard: in_term(4), corrupt });
     assert_eq!(
         rig.core.corrupt_entries(),
         [known(2, 3)],

@@ -118,7 +118,7 @@ fn leader_steps_down_after_failed_write() {
     let out = rig.step(Input::Reopened {
         last: LogId::new(5, 3),
         hard: rig.core.hard(),
-        holes: Vec::new(),
+        corrupt: Vec::new(),
     });
     let write = persist(&out).expect("the tail is written again");
     assert!(write.seq > at);
@@ -143,7 +143,7 @@ fn follower_defers_replies_until_log_is_rewritten() {
     rig.deliver(C, vote_request(7, false, (4, 2), true));
     rig.writes.clear();
     let out =
-        rig.step(Input::Reopened { last: LogId::new(4, 1), hard: in_term(4), holes: Vec::new() });
+        rig.step(Input::Reopened { last: LogId::new(4, 1), hard: in_term(4), corrupt: Vec::new() });
     let write = persist(&out).expect("a write");
     assert_eq!((write.truncate_from, write.append), (None, entries(&[(4, 2)])));
     assert_eq!(write.hard, Some(HardState { term: Term(7), voted_for: Some(C) }));
@@ -271,7 +271,7 @@ fn reopened_log_missing_durable_state_stops_replica() {
     for (last, hard) in [(LogId::new(4, 1), in_term(4)), (LogId::new(4, 2), in_term(3))] {
         let mut rig = Rig::follower(3, 4, &[(4, 1), (4, 2)]);
         rig.step(Input::PersistFailed { at: Seq(1), fault: fault() });
-        let out = rig.step(Input::Reopened { last, hard, holes: Vec::new() });
+        let out = rig.step(Input::Reopened { last, hard, corrupt: Vec::new() });
         assert!(matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_)))), "{out:?}");
     }
 }

@@ -260,8 +260,7 @@ fn request_suffices_only_from_a_voter_of_both_configurations() {
     membership.voters = vec![ME, B, D];
     membership.learners = vec![E];
     membership.names.remove(&C);
-    let change = crate::scenario::change(&membership);
-    rig.core.change(rig.now, &change, &mut Vec::new()).expect("the joint phase begins");
+    rig.core.change(rig.now, &membership, &mut Vec::new()).expect("the joint phase begins");
     for reader in [C, D, E, MemberId(9)] {
         assert_eq!(served(&read_at(&mut rig, reader, reader.0)), [], "{reader}");
     }

@@ -1,7 +1,6 @@
 //! Membership changes in the simulated cluster of replicas.
 
 use super::{MS, PendingCall, SECOND, World, advance};
-use crate::scenario::change;
 use holdfast_consensus::change::{ChangeRefusal, next_step};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::*;
@@ -32,7 +31,7 @@ impl World {
         let pending = PendingCall { at: now, deadline, value, queried, acked_before };
         let mut out = Vec::new();
         let process = self.members[node].process.as_mut().expect("it runs");
-        let started = process.replica.change(now, ticket, &change(to), deadline, &mut out);
+        let started = process.replica.change(now, ticket, to, deadline, &mut out);
         if started.is_ok() {
             self.pending.insert((node, ticket), pending);
         }

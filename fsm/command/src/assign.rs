@@ -59,7 +59,6 @@ impl AssignToMember {
 
 /// Payload of an entry of type [`kind::REASSIGN`]. The response is `Answer::MoveCompleted` with the resulting placement,
 /// or a rejection of `to`.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassign {
     /// The partition, its current placement and its new owner.

@@ -102,13 +102,16 @@ pub mod kind {
         KV_CAS,
         KV_DELETE,
     ];
-    /// The types up to [`STREAM`] that have their own payload, because they were added after the
-    /// variants of [`Command`](super::Command) were frozen.
-    pub const LATER: [u16; 8] =
-        [ONCE, TRANSACTION, EXPIRE, ALTER_TOPIC, ADD_SCHEMA, CREATE_WHOLE_TOPIC, REAP, STREAM];
-    /// The types after [`STREAM`], which also have their own payload. The length of [`LATER`] is
-    /// part of its released type, so new types go here.
-    pub const ADDED: &[u16] = &[
+    /// Every other type, in order. Each has a payload of its own.
+    pub const LATER: &[u16] = &[
+        ONCE,
+        TRANSACTION,
+        EXPIRE,
+        ALTER_TOPIC,
+        ADD_SCHEMA,
+        CREATE_WHOLE_TOPIC,
+        REAP,
+        STREAM,
         ASSIGN_TO_MEMBER,
         CREATE_CHILD,
         MVCC,
@@ -119,6 +122,9 @@ pub mod kind {
     ];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
+    ///
+    /// Only the metadata group waits until every member supports a type. So a new type for streams must be written
+    /// there first.
     pub const NEWEST: u16 = SKIP_REVISIONS;
 }
 
@@ -362,7 +368,7 @@ impl PutMember {
 /// The envelope of a command, its payload still encoded.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Envelope<'a> {
-    /// The entry type; one of [`kind::KNOWN`], [`kind::LATER`] or [`kind::ADDED`].
+    /// The entry type; one of [`kind::KNOWN`] or [`kind::LATER`].
     pub kind: u16,
     /// The session that the command belongs to, if any.
     pub session: Option<SessionRef>,
@@ -392,7 +398,7 @@ impl<'a> Envelope<'a> {
     pub fn open(bytes: &'a [u8]) -> Result<Self, EnvelopeFault> {
         let (kind, rest) = bytes.split_first_chunk::<2>().ok_or(EnvelopeFault::Malformed)?;
         let kind = u16::from_le_bytes(*kind);
-        if ![&kind::KNOWN, &kind::LATER[..], kind::ADDED].iter().any(|all| all.contains(&kind)) {
+        if !kind::KNOWN.contains(&kind) && !kind::LATER.contains(&kind) {
             return Err(EnvelopeFault::Unknown { kind });
         }
         let (flags, mut payload) = rest.split_first().ok_or(EnvelopeFault::Malformed)?;
@@ -421,7 +427,7 @@ impl<'a> Envelope<'a> {
     ///
     /// # Errors
     /// [`CodecError`]; it is the same on every replica, so it is returned as a response. Also for
-    /// the types in [`kind::LATER`] and [`kind::ADDED`].
+    /// the types in [`kind::LATER`].
     pub fn command(&self) -> Result<Command, CodecError> {
         const WHAT: &str = "command";
         let payload = self.payload;

@@ -1,5 +1,7 @@
 //! The commands, responses and limits of Holdfast's metadata store.
 //!
+//! This crate is internal, and may change in any release. Use it only through the crates that re-export its items.
+//!
 //! Clients can use these types without depending on the log or the store.
 //!
 //! # Example
@@ -25,7 +27,6 @@
 
 pub mod answer;
 pub mod assign;
-#[doc(hidden)]
 pub mod checked;
 pub mod child;
 pub mod command;

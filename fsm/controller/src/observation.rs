@@ -37,8 +37,6 @@ pub struct Observation {
     pub is_fenced: bool,
     /// The last applied entry.
     pub applied: LogId,
-    /// The newest entry type that every member is known to support.
-    pub supported_type: u16,
     /// The latest configuration.
     pub membership: Membership,
     /// The leader's view of the other members. Empty on a follower.

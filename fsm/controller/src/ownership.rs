@@ -5,7 +5,7 @@ use crate::separation;
 use holdfast_consensus::Membership;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{ReadError, View};
-use holdfast_partitions::moves::{Holding, Move, Placed, drain_apart, rebalance_apart};
+use holdfast_partitions::moves::{Holding, Move, Placed, drain, rebalance};
 use holdfast_partitions::separation::Separation;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,12 +132,12 @@ impl Ownership {
         limit: usize,
     ) -> Vec<Move> {
         let leaving: Vec<_> = self.held.keys().filter(|owner| leaves(owner)).cloned().collect();
-        drain_apart(&self.held, &leaving, &self.staying(live), limit, &self.separation)
+        drain(&self.held, &leaving, &self.staying(live), limit, &self.separation)
     }
 
     /// Plans up to `limit` moves towards an even spread.
     #[must_use]
     pub fn rebalanced(&self, live: &[Owner], limit: usize) -> Vec<Move> {
-        rebalance_apart(&self.held, &self.staying(live), limit, &self.separation)
+        rebalance(&self.held, &self.staying(live), limit, &self.separation)
     }
 }

@@ -13,11 +13,11 @@ use crate::separation::{self, Parents};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Step};
 use holdfast_consensus::{Index, Membership, Micros, Term};
 use holdfast_fsm::assign::{AssignToMember, Reassign};
-use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget, kind};
+use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Counts, Owner, TableId, Topic};
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::separation::Separation;
-use holdfast_partitions::spread::{Planned, Unowned, plan_apart};
+use holdfast_partitions::spread::{self, Planned, Unowned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
@@ -114,21 +114,13 @@ impl Duty for Placement {
 fn renames(
     live: &[Owner],
     owned: &BTreeMap<Owner, u64>,
-    cx: &mut Context<'_>,
+    cx: &Context<'_>,
 ) -> Result<Vec<Proposal>, ReadError> {
     let mut proposals = Vec::new();
     for old in owned.keys().filter(|old| !live.contains(old)) {
         let Some(new) = live.iter().find(|new| new.volume == old.volume) else { continue };
         let members = cx.observed.membership.names.values().filter(|it| **it == old.node).count();
         if members > live.iter().filter(|it| it.node == old.node).count() {
-            continue;
-        }
-        if cx.observed.supported_type.max(cx.view.newest_type()?) < kind::REASSIGN {
-            let text = format!(
-                "{} has the partitions of {}, and serves them once every member is known to run this build; see `holdfast status`",
-                new.node, old.node
-            );
-            cx.notices.push(Notice::Persistent { subject: "renamed_owner", text });
             continue;
         }
         for row in cx.view.assignments_of(old, None, PAGE)?.value {
@@ -160,7 +152,7 @@ fn pass(
     let mut due = parents_first(unowned, &parents);
     let eligible = eligible(live, &goals, &dead);
     let mut planned = take_revived(&mut due, &goals, live, &cx.observed.membership);
-    planned.extend(plan_apart(&due, &eligible, owned, PER_PASS, &separation));
+    planned.extend(spread::plan(&due, &eligible, owned, PER_PASS, &separation));
     if eligible.is_empty() {
         let why = match (live.is_empty(), dead.is_empty()) {
             (true, _) => "no voter is available",
@@ -232,24 +224,17 @@ fn read_locations(
     Ok(separation)
 }
 
-/// Returns the entries for these assignments. They name the owner's member id if the rules ask for
-/// that and every member can apply it. Placement must not stop during a rolling upgrade.
-fn proposals(planned: Vec<Planned>, cx: &mut Context<'_>) -> Result<Vec<Proposal>, ReadError> {
-    let is_wanted = Rules::read(cx.view)?.check_owners;
-    let supported = cx.observed.supported_type.max(cx.view.newest_type()?);
-    let is_checked = is_wanted && supported >= kind::ASSIGN_TO_MEMBER;
-    if is_wanted && !is_checked {
-        let text = "partitions are assigned without checking that their owner is still a member, \
-                    because a member runs an older build; see `holdfast status` and upgrade it";
-        cx.notices.push(Notice::Persistent { subject: "check_owners", text: text.to_owned() });
-    }
+/// Returns the entries for these assignments. They name the owner's member id if the rules ask for that.
+fn proposals(planned: Vec<Planned>, cx: &Context<'_>) -> Result<Vec<Proposal>, ReadError> {
+    let is_checked = Rules::read(cx.view)?.check_owners;
     let members = cx.observed.live_members();
     let proposal = |Planned { topic, incarnation, partition, owner }| {
         let member = *members.get(&owner).expect("only live members get partitions");
         let assign = AssignPartition { to: PartitionRef { topic, incarnation, partition }, owner };
-        match is_checked {
-            true => Proposal::Assign(AssignToMember { assign, member }),
-            false => Proposal::Command(Command::AssignPartition(assign)),
+        if is_checked {
+            Proposal::Assign(AssignToMember { assign, member })
+        } else {
+            Proposal::Command(Command::AssignPartition(assign))
         }
     };
     Ok(planned.into_iter().map(proposal).collect())

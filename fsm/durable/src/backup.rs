@@ -1,10 +1,10 @@
 //! Backups. Their content is the same as that of a snapshot.
 
-use crate::advice::Advised;
 use crate::cursor::Input;
 use crate::format::LoadError;
 use crate::replicated::Replicated;
 use crate::state::State;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::types::{Index, LogId, Membership, SnapshotMeta};
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub struct Backup {
 
 impl Backup {
     /// Verifies a backup. An error continues a sentence that starts with the name of the file.
-    pub fn load<A: Replicated>(file: Box<dyn Input>) -> Result<Self, Advised<String>> {
+    pub fn load<A: Replicated>(file: Box<dyn Input>) -> Result<Self, Problem> {
         let describe = |error: &LoadError| {
             match error {
             LoadError::Foreign => {
@@ -53,9 +53,9 @@ impl Backup {
             _ => error.to_string(),
         }
         };
-        let (mut state, content) = A::load_backup(file).map_err(|error| error.advised(describe))?;
+        let (mut state, content) = A::load_backup(file).map_err(|error| error.problem(describe))?;
         if !state.metadata.groups.is_empty() {
-            return Err(HAS_GROUPS.to_owned().into());
+            return Err(HAS_GROUPS.into());
         }
         let last = state.metadata.applied;
         let label = format!("{last}-{:032x}", state.metadata.digest);

@@ -1,10 +1,10 @@
 //! The checkpoint file.
 
-use crate::advice::{Advice, Advised};
 use crate::application::Application;
 use crate::format::LoadError;
 use crate::state::State;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::fault::{Problem, Remedy};
 use holdfast_disk::tree::remove_file;
 use holdfast_disk::{Disk, DiskFile, Mode, atomic_file, is_full, remedy};
 use std::io;
@@ -24,9 +24,9 @@ pub(crate) fn fault(action: &str, path: &str, error: &io::Error) -> StoreFault {
     }
 }
 
-/// Records that this state differs from the majority's, so that it is never served again. Returns the message for the
+/// Records that this state differs from the majority's, so that it is never served again. Returns the problem for the
 /// operator.
-pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
+pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> Problem {
     let message = format!(
         "{evidence}. Check that `apply` uses no clock, randomness, local setting or order of a `HashMap`, and that \
          every version applies old commands alike. Keep this directory, because the majority can be wrong, for \
@@ -36,30 +36,28 @@ pub fn mark_diverged(disk: &impl Disk, evidence: &str) -> String {
     );
     let written = make_directory(disk)
         .and_then(|()| atomic_file::replace(disk, DIVERGED, message.as_bytes()));
-    match written {
+    let message = match written {
         Ok(()) => message,
         Err(error) => {
             format!("{message}. Do not restart it before: cannot write {DIVERGED}: {error}")
         }
-    }
+    };
+    Problem::new(message, Remedy::Replace)
 }
 
 /// Rejects a directory that [`mark_diverged`] has marked.
-pub(crate) fn check_not_diverged(disk: &impl Disk) -> Result<(), Advised<StoreFault>> {
+pub(crate) fn check_not_diverged(disk: &impl Disk) -> Result<(), StoreFault> {
     let marker = atomic_file::read(disk, DIVERGED, u64::MAX);
     let Some(message) = marker.map_err(|error| fault("read", DIVERGED, &error))? else {
         return Ok(());
     };
-    let error = StoreFault::Untrusted(String::from_utf8_lossy(&message).into_owned());
-    Err(Advised { error, advice: Some(Advice::Replace) })
+    Err(StoreFault::NeedsOperator(Problem::new(String::from_utf8_lossy(&message), Remedy::Replace)))
 }
 
 /// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
 /// the member may turn out to be fenced.
 /// The second value is the size of the file.
-pub(crate) fn load<A: Application>(
-    disk: &impl Disk,
-) -> Result<(State<A>, u64), Advised<StoreFault>> {
+pub(crate) fn load<A: Application>(disk: &impl Disk) -> Result<(State<A>, u64), StoreFault> {
     check_not_diverged(disk)?;
     let read = |path| atomic_file::read(disk, path, u64::MAX).map_err(|e| fault("read", path, &e));
     let initial = || Ok((State::new(A::default()), 0));
@@ -77,7 +75,7 @@ pub(crate) fn load<A: Application>(
         Ok(state) => Ok((state, bytes.len() as u64)),
         // The cluster's state is still this build's, so the snapshot and the log give it without any loss.
         Err(LoadError::RolledBack(_)) => initial(),
-        Err(error) => Err(error.advised(describe).map(StoreFault::Untrusted)),
+        Err(error) => Err(error.fault(describe)),
     }
 }
 

@@ -173,6 +173,13 @@ impl Examiner {
         self.findings().records.get(&at).map_or(Progress::Abstains, result)
     }
 
+    /// The last entry at which this member has computed a hash, and that hash.
+    #[must_use]
+    pub fn last_hash(&self) -> Option<(Index, u64)> {
+        let hash = |(at, record): (&Index, &Record)| Some((*at, record.result.clone()?.ok()?));
+        self.findings().records.iter().rev().find_map(hash)
+    }
+
     /// The last entry that has asked for a trial of this build.
     #[must_use]
     pub fn last_trial(&self) -> Option<Index> {

@@ -4,7 +4,6 @@
 //! the application's state and a CRC-32C of everything before it (`u32`). Both integers are little-endian. An older
 //! version is written for as long as a member of an older release may need to install a snapshot.
 
-use crate::advice::Advised;
 use crate::application::Application;
 use crate::cbor::{self, Encoder, Excerpts, inspect};
 use crate::encoding::{self, invalid};
@@ -15,6 +14,7 @@ use crate::state::{Extension, Metadata, State, Types};
 use crate::version::{VERSIONED, supported, version_of};
 use crate::{fields, trial, value};
 use holdfast_consensus::LogId;
+use holdfast_consensus::fault::{Problem, Remedy, StoreFault};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -57,14 +57,29 @@ pub(crate) enum LoadError {
 
 impl LoadError {
     /// Describes the error, with the remedy that it names.
-    pub(crate) fn advised<E>(self, describe: impl FnOnce(&Self) -> E) -> Advised<E> {
+    pub(crate) fn problem(self, describe: impl FnOnce(&Self) -> String) -> Problem {
         match self {
             Self::Io(_) | Self::Foreign | Self::Corrupt(_) | Self::Version(..) => {
                 describe(&self).into()
             }
-            _ => Advised::incompatible(describe(&self)),
+            Self::Application(_) | Self::Type(_) | Self::RolledBack(_) => {
+                incompatible(describe(&self))
+            }
         }
     }
+
+    /// Like [`Self::problem`], for the state that a store holds.
+    pub(crate) fn fault(self, describe: impl FnOnce(&Self) -> String) -> StoreFault {
+        match self.problem(describe) {
+            Problem { message, remedy: None } => StoreFault::Untrusted(message),
+            problem => StoreFault::NeedsOperator(problem),
+        }
+    }
+}
+
+/// The problem of data that is intact, but that this build cannot read.
+pub(crate) fn incompatible(message: String) -> Problem {
+    Problem::new(message, Remedy::RunCompatibleBuild)
 }
 
 /// How a state that was written must still be verified.

@@ -84,7 +84,6 @@ impl<A: Application> View<A> {
     }
 
     /// The state in the format of a checkpoint, verified.
-    #[doc(hidden)]
     pub fn image(&self) -> io::Result<Vec<u8>> {
         self.lock().map_err(io::Error::other)?.serialize()
     }

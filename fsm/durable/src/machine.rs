@@ -1,6 +1,5 @@
 //! The [`StateMachine`] implementation.
 
-use crate::advice::Advised;
 use crate::application::Application;
 use crate::batch::Batch;
 use crate::in_memory::InMemory;
@@ -62,16 +61,10 @@ impl<A: Application, D: Disk> Durable<A, D> {
     /// creates, changes and removes nothing.
     ///
     /// # Errors
-    /// [`StoreFault::Untrusted`] if the checkpoint is corrupt or was written by an incompatible
-    /// build, or if `A::default()` does not survive its round trip. The message names the remedy.
+    /// [`StoreFault::Untrusted`] if the checkpoint is corrupt, or if `A::default()` does not survive
+    /// its round trip. [`StoreFault::NeedsOperator`] if it has diverged, or needs another build.
     /// Otherwise a disk fault.
     pub fn open(disk: D) -> Result<Self, StoreFault> {
-        Self::open_advised(disk).map_err(|advised| advised.error)
-    }
-
-    /// Like [`Durable::open`], with the remedy as data.
-    #[doc(hidden)]
-    pub fn open_advised(disk: D) -> Result<Self, Advised<StoreFault>> {
         // Report an unsupported type now rather than at the first checkpoint, where possible.
         State::new(A::default()).serialize().map_err(|e| StoreFault::Untrusted(e.to_string()))?;
         let (state, bytes) = checkpoint::load(&disk)?;
@@ -235,7 +228,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
         // A failed write does not harm the state in memory, and the next checkpoint starts a new
         // file. Keeping the state means that readers never see it move backwards.
         if !self.write_failed || self.view.lock().is_err() {
-            let (state, _) = checkpoint::load(&self.disk).map_err(|advised| advised.error)?;
+            let (state, _) = checkpoint::load(&self.disk)?;
             self.durable = state.metadata.applied;
             self.view.replace(state);
         }

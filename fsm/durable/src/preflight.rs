@@ -3,14 +3,15 @@
 //! Invariant: a member neither votes nor serves with a build that its own directory proves incompatible.
 
 use crate::View;
-use crate::advice::Advised;
 use crate::entry::Operation;
+use crate::format::incompatible;
 use crate::format::{LoadError, RUN_COMPATIBLE};
 use crate::replicated::Replicated;
 use crate::state::{State, check_conversion};
 use crate::trial::{TrialError, pending};
 use bytes::{Buf, Bytes};
 use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::traits::{LogReader, LogStore, SnapshotSource, SnapshotStore};
 use holdfast_consensus::{Body, Index};
 use std::io::{self, Read};
@@ -23,12 +24,9 @@ const STEP_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// The cause and the remedy.
-pub fn check_log<A: Replicated>(
-    view: &View<A>,
-    log: &impl LogStore,
-) -> Result<(), Advised<String>> {
+pub fn check_log<A: Replicated>(view: &View<A>, log: &impl LogStore) -> Result<(), Problem> {
     let (recovered, summary) = (log.recovered(), view.summary());
-    if recovered.held.is_some() {
+    if recovered.fenced.is_some() {
         return Ok(());
     }
     let (mut applied, mut has_names) =
@@ -45,7 +43,7 @@ pub fn check_log<A: Replicated>(
                 snapshot = Some(state);
             }
             Err(LoadError::Foreign | LoadError::Corrupt(_)) => return Ok(()),
-            Err(error) => return Err(error.advised(|error| format!("the snapshot {error}"))),
+            Err(error) => return Err(error.problem(|error| format!("the snapshot {error}"))),
         }
     }
     while (recovered.base.index..recovered.last.index).contains(&applied) {
@@ -66,7 +64,7 @@ pub fn check_log<A: Replicated>(
                 Ok(())
             });
             checked.map_err(|why| {
-                Advised::incompatible(format!(
+                incompatible(format!(
                     "cannot apply entry {applied}: {why}. The data is intact; {RUN_COMPATIBLE}"
                 ))
             })?;
@@ -82,7 +80,7 @@ pub fn check_log<A: Replicated>(
     }
 }
 
-fn try_migrations<A: Replicated>(view: &View<A>, state: &State<A>) -> Result<(), Advised<String>> {
+fn try_migrations<A: Replicated>(view: &View<A>, state: &State<A>) -> Result<(), Problem> {
     if state.metadata.newest_type == 0 || pending::<A>(&state.metadata).is_empty() {
         return Ok(());
     }
@@ -90,7 +88,7 @@ fn try_migrations<A: Replicated>(view: &View<A>, state: &State<A>) -> Result<(),
         // The member can serve at the old version. The cluster's own trial withholds the upgrade, and says why.
         Ok(()) | Err(TrialError::Unavailable(_)) => Ok(()),
         Err(TrialError::Failed(why)) => {
-            Err(Advised::incompatible(format!("{why}. The data is intact; fix that, or roll back")))
+            Err(incompatible(format!("{why}. The data is intact; fix that, or roll back")))
         }
     }
 }

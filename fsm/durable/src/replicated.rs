@@ -1,6 +1,5 @@
 //! What a host needs of a state, in memory or in a database.
 
-use crate::advice::Advised;
 use crate::application::Application;
 use crate::backup::{BackupCall, Content, Loaded};
 use crate::cursor::{Cursor, Input};
@@ -48,10 +47,8 @@ pub trait Replicated: Protocol + Stored {
 
     /// Opens the state machine in a locked data directory.
     #[doc(hidden)]
-    fn open_machine(
-        disk: &RealDisk,
-        settings: &StoreSettings,
-    ) -> Result<Self::Machine, Advised<StoreFault>>;
+    fn open_machine(disk: &RealDisk, settings: &StoreSettings)
+    -> Result<Self::Machine, StoreFault>;
 
     /// `overlay` covers `disk`.
     #[doc(hidden)]
@@ -59,7 +56,7 @@ pub trait Replicated: Protocol + Stored {
         disk: &RealDisk,
         overlay: Overlay<RealDisk>,
         settings: &StoreSettings,
-    ) -> Result<Self::Preview, Advised<StoreFault>>;
+    ) -> Result<Self::Preview, StoreFault>;
 
     /// Writes a verified backup to an empty file, and returns its last entry. `WouldBlock` means that the state cannot
     /// be read now.
@@ -92,19 +89,16 @@ impl<A: Application> Replicated for A {
 
     const IS_DATABASE: bool = false;
 
-    fn open_machine(
-        disk: &RealDisk,
-        _: &StoreSettings,
-    ) -> Result<Self::Machine, Advised<StoreFault>> {
-        Durable::open_advised(disk.clone())
+    fn open_machine(disk: &RealDisk, _: &StoreSettings) -> Result<Self::Machine, StoreFault> {
+        Durable::open(disk.clone())
     }
 
     fn open_preview(
         _: &RealDisk,
         overlay: Overlay<RealDisk>,
         _: &StoreSettings,
-    ) -> Result<Self::Preview, Advised<StoreFault>> {
-        Durable::open_advised(overlay)
+    ) -> Result<Self::Preview, StoreFault> {
+        Durable::open(overlay)
     }
 
     fn write_backup(view: &View<Self>, file: &RealFile, _: &BackupCall) -> io::Result<LogId> {

@@ -49,8 +49,6 @@ pub fn required<A: Protocol>(command: &A::Command) -> u16 {
 /// or lacks `needs`, provided that the leader has seen the same ones as its proposer.
 #[must_use]
 pub fn required_to_join(used: u16, members: impl Iterator<Item = u16>) -> u16 {
-    // Holdfast 0.1.2 applies the types below `VERSIONED`, although it announces zero.
-    let used = if used < VERSIONED { 0 } else { used };
     members.min().unwrap_or(0).max(used)
 }
 
@@ -74,9 +72,6 @@ pub struct Unsupported {
 }
 
 impl Requirement {
-    /// The requirement of a comparison.
-    pub const COMPARISON: Self = Self { entry_type: VERSIONED, variant: None };
-
     /// The requirement of an entry that older versions may be unable to decode.
     #[must_use]
     pub const fn version<A: Protocol>() -> Self {
@@ -112,7 +107,9 @@ impl Requirement {
                 Some(Some(runs)) => {
                     format!("runs version {runs}, but version {needed} is needed; upgrade it")
                 }
-                Some(None) => "runs Holdfast 0.1.2; upgrade it".to_owned(),
+                Some(None) => {
+                    "last ran Holdfast 0.1.2; start it with this release, or remove it".to_owned()
+                }
                 None => "has not announced its version; start it, or remove it".to_owned(),
             });
         }

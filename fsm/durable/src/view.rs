@@ -1,7 +1,6 @@
 //! Reads of the state from any thread.
 
 use crate::application::Context;
-use crate::entry;
 use crate::examiner::Examiner;
 use crate::protocol::Protocol;
 use crate::schema::Schema;
@@ -220,18 +219,6 @@ impl<A: Protocol> View<A> {
     #[must_use]
     pub fn needs_initial(&self) -> bool {
         self.summary_mut().newest_type == 0
-    }
-
-    /// Waits for the hash of the last capture, and returns the entry that makes all members compare it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn comparison(&self, nonce: u128) -> Option<Bytes> {
-        let state = self.lock().ok()?;
-        let (captured, at) = (state.extension.captured.clone(), state.types.captured_at);
-        let has_names = state.types.recorded.is_some();
-        drop(state);
-        let hash = captured.and_then(|hash| hash.get());
-        Some(if has_names { entry::named_compare(at, hash?, nonce) } else { entry::compare(nonce) })
     }
 
     /// Like [`View::try_read`], but `f` gets `None` while a database is closed, or is older than a state that was served.

@@ -44,20 +44,9 @@ pub struct Move {
 
 /// Plans up to `limit` moves from the `leaving` owners to the `staying` ones. Each partition goes to
 /// the owner with the fewest at that point, with ties broken by name.
+/// A partition goes to a node with a linked partition only if every staying owner has one.
 #[must_use]
 pub fn drain(
-    holdings: &BTreeMap<Owner, Holding>,
-    leaving: &[Owner],
-    staying: &[Owner],
-    limit: usize,
-) -> Vec<Move> {
-    drain_apart(holdings, leaving, staying, limit, &Separation::default())
-}
-
-/// Like [`drain`], but a partition goes to a node with a linked partition only if every staying
-/// owner has one.
-#[must_use]
-pub fn drain_apart(
     holdings: &BTreeMap<Owner, Holding>,
     leaving: &[Owner],
     staying: &[Owner],
@@ -77,15 +66,10 @@ pub fn drain_apart(
 
 /// Plans the fewest moves, up to `limit`, that bring the owners in `among` within one partition of
 /// each other.
+/// It never moves a partition to a node with a linked partition, even if the spread then stays uneven.
+/// Each move narrows the gap between two owners, so repeated plans end.
 #[must_use]
-pub fn rebalance(holdings: &BTreeMap<Owner, Holding>, among: &[Owner], limit: usize) -> Vec<Move> {
-    rebalance_apart(holdings, among, limit, &Separation::default())
-}
-
-/// Like [`rebalance`], but never moves a partition to a node with a linked partition, even if the
-/// spread then stays uneven. Each move narrows the gap between two owners, so repeated plans end.
-#[must_use]
-pub fn rebalance_apart(
+pub fn rebalance(
     holdings: &BTreeMap<Owner, Holding>,
     among: &[Owner],
     limit: usize,
@@ -220,14 +204,14 @@ mod tests {
         for _ in 0..2000 {
             let before = random_counts(&mut rng);
             let (mut holdings, owners) = (holdings(&before), owners(before.len() as u64));
-            let moves = rebalance(&holdings, &owners, usize::MAX);
-            assert_eq!(moves, rebalance(&holdings, &owners, usize::MAX));
+            let moves = rebalance(&holdings, &owners, usize::MAX, &Separation::default());
+            assert_eq!(moves, rebalance(&holdings, &owners, usize::MAX, &Separation::default()));
             assert_eq!(moves.len() as u64, fewest(&before), "{before:?}");
             // Planning in small steps needs no extra moves.
             let mut steps = holdings.clone();
             let mut taken = 0;
             loop {
-                let some = rebalance(&steps, &owners, 2);
+                let some = rebalance(&steps, &owners, 2, &Separation::default());
                 taken += some.len();
                 assert!(some.len() <= 2 && taken <= moves.len(), "{before:?}");
                 if some.is_empty() {
@@ -251,7 +235,7 @@ mod tests {
             let before = random_counts(&mut rng);
             let (mut holdings, mut staying) = (holdings(&before), owners(before.len() as u64));
             let leaving = [staying.remove(0)];
-            let moves = drain(&holdings, &leaving, &staying, usize::MAX);
+            let moves = drain(&holdings, &leaving, &staying, usize::MAX, &Separation::default());
             if staying.is_empty() {
                 assert_eq!(moves, [], "there is no target");
                 continue;
@@ -268,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn rebalance_terminates_and_keeps_linked_topics_apart() {
+    fn rebalance_terminates_and_keeps_linked_topics() {
         let mut rng = SplitMix64::new(3);
         let mut moved = 0;
         for _ in 0..500 {
@@ -299,7 +283,7 @@ mod tests {
                     let conflicts = separation.conflicts(&of.topic, of.partition, &at.node);
                     assert_eq!(conflicts, Conflicts::default(), "{of:?} on {at:?}");
                 }
-                let moves = rebalance_apart(&holdings, &owners, 5, &separation);
+                let moves = rebalance(&holdings, &owners, 5, &separation);
                 if moves.is_empty() {
                     break;
                 }
@@ -313,7 +297,7 @@ mod tests {
     #[test]
     fn new_node_gets_partitions_of_every_topic() {
         let mut holdings = holdings(&[20, 20, 0]);
-        let moves = rebalance(&holdings, &owners(3), 100);
+        let moves = rebalance(&holdings, &owners(3), 100, &Separation::default());
         apply(&mut holdings, &moves);
         let of =
             |topic: &str| holdings[&owner(2)].movable.iter().filter(|p| p.topic == topic).count();
@@ -323,11 +307,14 @@ mod tests {
     #[test]
     fn plans_are_bounded_and_skip_unavailable_owners() {
         let holdings = holdings(&[9, 0, 30]);
-        let moves = rebalance(&holdings, &owners(2), 100);
+        let moves = rebalance(&holdings, &owners(2), 100, &Separation::default());
         assert!(moves.iter().all(|step| step.from == owner(0) && step.to == owner(1)));
         assert_eq!(moves.len(), 4);
-        assert_eq!(rebalance(&holdings, &owners(2), 3).len(), 3);
-        assert_eq!(drain(&holdings, &owners(1), &owners(3)[1..], 5).len(), 5);
-        assert_eq!(rebalance(&holdings, &[], 5), []);
+        assert_eq!(rebalance(&holdings, &owners(2), 3, &Separation::default()).len(), 3);
+        assert_eq!(
+            drain(&holdings, &owners(1), &owners(3)[1..], 5, &Separation::default()).len(),
+            5
+        );
+        assert_eq!(rebalance(&holdings, &[], 5, &Separation::default()), []);
     }
 }

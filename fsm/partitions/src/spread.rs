@@ -37,20 +37,11 @@ pub struct Planned {
 /// Assigns up to `limit` partitions of `unowned` to owners in `live`. Each goes to the owner with
 /// the fewest so far, counting `owned`, with ties broken by name. Starting from empty, the counts
 /// differ by at most one.
+///
+/// A partition goes to a node with a linked partition only if every owner in `live` has one. Partitions are placed in
+/// the order of `unowned`.
 #[must_use]
 pub fn plan(
-    unowned: &[Unowned],
-    live: &[Owner],
-    owned: &BTreeMap<Owner, u64>,
-    limit: usize,
-) -> Vec<Planned> {
-    plan_apart(unowned, live, owned, limit, &Separation::default())
-}
-
-/// Like [`plan`], but a partition goes to a node with a linked partition only if every owner in
-/// `live` has one. Partitions are placed in the order of `unowned`.
-#[must_use]
-pub fn plan_apart(
     unowned: &[Unowned],
     live: &[Owner],
     owned: &BTreeMap<Owner, u64>,
@@ -97,17 +88,17 @@ mod tests {
     fn partitions_are_spread_evenly_and_the_same_way_each_time() {
         let live = [owner("n1"), owner("n2"), owner("n3")];
         let topics = [unowned("a", 4), unowned("b", 1), unowned("c", 3)];
-        let planned = plan(&topics, &live, &BTreeMap::new(), 100);
+        let planned = plan(&topics, &live, &BTreeMap::new(), 100, &Separation::default());
         assert_eq!(planned.len(), 8);
         assert_eq!(spread(&planned), [("n1", 3), ("n2", 3), ("n3", 2)].into());
-        assert_eq!(plan(&topics, &live, &BTreeMap::new(), 100), planned);
+        assert_eq!(plan(&topics, &live, &BTreeMap::new(), 100, &Separation::default()), planned);
     }
 
     #[test]
     fn loaded_owner_gets_fewer_partitions() {
         let live = [owner("n1"), owner("n2")];
         let owned = [(owner("n1"), 3), (owner("dead"), 9)].into();
-        let planned = plan(&[unowned("a", 5)], &live, &owned, 100);
+        let planned = plan(&[unowned("a", 5)], &live, &owned, 100, &Separation::default());
         assert_eq!(spread(&planned), [("n1", 1), ("n2", 4)].into());
     }
 
@@ -115,7 +106,13 @@ mod tests {
     fn another_disk_of_the_same_node_is_another_owner() {
         let new = Owner { node: "n1".to_owned(), volume: VolumeId(8) };
         let owned = [(owner("n1"), 3)].into();
-        let planned = plan(&[unowned("a", 2)], &[new.clone(), owner("n2")], &owned, 100);
+        let planned = plan(
+            &[unowned("a", 2)],
+            &[new.clone(), owner("n2")],
+            &owned,
+            100,
+            &Separation::default(),
+        );
         assert_eq!(spread(&planned), [("n1", 1), ("n2", 1)].into());
         assert!(planned.iter().any(|p| p.owner == new), "{planned:?}");
     }
@@ -123,7 +120,10 @@ mod tests {
     #[test]
     fn plan_is_bounded_and_needs_a_live_owner() {
         let live = [owner("n1")];
-        assert_eq!(plan(&[unowned("a", 50)], &live, &BTreeMap::new(), 8).len(), 8);
-        assert_eq!(plan(&[unowned("a", 50)], &[], &BTreeMap::new(), 8), []);
+        assert_eq!(
+            plan(&[unowned("a", 50)], &live, &BTreeMap::new(), 8, &Separation::default()).len(),
+            8
+        );
+        assert_eq!(plan(&[unowned("a", 50)], &[], &BTreeMap::new(), 8, &Separation::default()), []);
     }
 }

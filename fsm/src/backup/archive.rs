@@ -144,7 +144,6 @@ impl Verifier {
     }
 
     /// The disk space for the rows so far.
-    #[doc(hidden)]
     #[must_use]
     pub const fn footprint(&self) -> Footprint {
         self.footprint
@@ -177,7 +176,6 @@ pub fn restore<D: Disk>(
 }
 
 /// Like [`restore`], but the caller finishes the verifier. After a failed write, it can take the rest of the image.
-#[doc(hidden)]
 pub fn restore_through<D: Disk>(
     verifier: &mut Verifier,
     mut image: impl Read,

@@ -11,7 +11,6 @@ const OVERHEAD_DIVISOR: u64 = 24;
 
 /// The sizes of the rows of an image. A restore appends them in key order, which fills each leaf before the next.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Footprint {
     image: u64,
     full_leaves: u64,

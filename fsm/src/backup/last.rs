@@ -3,6 +3,7 @@
 use super::BackupError;
 use crate::image::Image;
 use crate::metastore::Metastore;
+use crate::startup::decision::Refused;
 use crate::startup::decision::{Plan, decide};
 use crate::startup::explain::Stage;
 use crate::startup::open::{StartError, Started};
@@ -10,6 +11,7 @@ use crate::startup::preflight::Preflight;
 use crate::startup::{Directory, Partitions, StoreSettings};
 use crate::storage::summary::SUMMARY_FILE;
 use crate::store::{OpenError, disk_fault};
+use holdfast_consensus::fault::{Problem, StoreFault};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, Membership};
 use holdfast_log::disk::Disk;
@@ -33,7 +35,7 @@ pub struct LastState<D: Disk> {
     /// The last configuration in the log.
     pub membership: Membership,
     /// Why the member is fenced, if it is.
-    pub held: Option<String>,
+    pub fenced: Option<String>,
     /// The lock of the directory.
     pub lock: Box<dyn Send + Sync>,
     _store: Metastore<D>,
@@ -71,21 +73,26 @@ pub fn last_state_of<D: Disk>(
     checks.accepts_unrepairable_log = force;
     let directory = Directory::open_after(&mut checks, disk.clone(), options);
     // Only a caller that accepts a loss must tell a failing disk from a bad directory.
-    let typed = |error| match force {
+    let typed = |error: BackupError| match force {
         true => error,
-        false => BackupError::Refused(BackupError::to_string(&error)),
+        false => BackupError::Refused(Problem::of(&error)),
     };
     let directory = directory.map_err(|why| typed(open_error(&checks, why)))?;
     require_scan(&disk)?;
     let Started { lock, identity, log, mut store, plan } =
         directory.open_store(decide, None).map_err(|why| typed(start_error(why)))?;
-    let held = match plan {
-        Plan::Look { held } if !force => {
-            return Err(BackupError::Refused(format!(
-                "this member is fenced: {held}; another member may have newer data"
-            )));
+    // Invariant: no consent to a loss covers a store that the next attempt may read.
+    if let Some(fault) = store.failed_read() {
+        return Err(typed(fault.clone().into()));
+    }
+    let fenced = match plan {
+        Plan::Look { fenced } if !force => {
+            return Err(BackupError::Refused(
+                format!("this member is fenced: {fenced}; another member may have newer data")
+                    .into(),
+            ));
         }
-        Plan::Look { held } => Some(held),
+        Plan::Look { fenced } => Some(fenced),
         _ => None,
     };
     let lost = catch_up::<BackupError>(&log, &mut store)?;
@@ -93,7 +100,17 @@ pub fn last_state_of<D: Disk>(
     let (last, membership) = (label.last, label.membership);
     // Everything in a snapshot or the store is committed, even if the log's commit index is lower.
     let committed = log.recovered().commit.max(store.applied().durable.index);
-    Ok(LastState { identity, image, last, committed, lost, membership, held, lock, _store: store })
+    Ok(LastState {
+        identity,
+        image,
+        last,
+        committed,
+        lost,
+        membership,
+        fenced,
+        lock,
+        _store: store,
+    })
 }
 
 /// Without its summary, every page of the store is verified when it opens. A corrupt store is then rebuilt, instead of
@@ -110,7 +127,7 @@ fn open_error(checks: &Preflight, error: HomeError) -> BackupError {
         (false, Stage::Home, HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. }) => {
             error.into()
         }
-        _ => BackupError::Refused(error.to_string()),
+        _ => BackupError::Refused(Problem::of(&error)),
     }
 }
 
@@ -118,6 +135,9 @@ fn open_error(checks: &Preflight, error: HomeError) -> BackupError {
 fn start_error(error: StartError) -> BackupError {
     match error {
         StartError::Open(OpenError::Disk(fault)) => BackupError::Store(fault),
-        other => BackupError::Refused(other.to_string()),
+        StartError::Refused(Refused::Unreadable { why }) => {
+            BackupError::Store(StoreFault::Unreadable { detail: why })
+        }
+        other => BackupError::Refused(Problem::of(&other)),
     }
 }

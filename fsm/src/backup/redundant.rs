@@ -28,7 +28,6 @@ use std::sync::Arc;
 
 /// Paths in the directory of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RedundantFiles {
     /// Reserved space, older snapshots and temporary files. The state can be read without them.
     pub reserves: Vec<String>,
@@ -38,7 +37,6 @@ pub struct RedundantFiles {
 
 /// A store that becomes redundant once [`write_snapshot`] has run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct OnlyCopy {
     /// The size of that snapshot.
     pub snapshot_bytes: u64,
@@ -108,7 +106,6 @@ impl RedundantFiles {
 ///
 /// # Errors
 /// The store cannot be read, or the snapshot cannot be written.
-#[doc(hidden)]
 pub fn write_snapshot<D: Disk>(disk: &D, group: u64) -> Result<(), StoreFault> {
     let mut image = image_of(disk, group)?;
     let snapshots = SnapshotFiles::of_stopped_member(disk.clone()).map_err(StoreFault::Log)?;

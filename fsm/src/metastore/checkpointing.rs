@@ -58,7 +58,6 @@ impl<D: Disk> Metastore<D> {
     }
 
     /// Lets the overlay and the index of keys grow to their shares. The store must have been opened with that cache.
-    #[doc(hidden)]
     pub fn share_memory(&mut self, shares: MemoryShares) {
         self.checkpointing.shares = Some(shares);
         self.checkpointing.store.iter().for_each(|store| self.checkpointing.share_memory(store));

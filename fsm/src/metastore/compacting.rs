@@ -109,6 +109,10 @@ impl<D: Disk> Metastore<D> {
     /// Runs before a checkpoint, and copies one slice if a compaction is due or in progress. Returns true if the copy
     /// replaced the live file: everything that was applied is then durable.
     pub(super) fn compact(&mut self, live: &Arc<Store>) -> Result<bool, StoreFault> {
+        // A copy of a stand-in would replace the file that it stands in for.
+        if self.is_standing_in {
+            return Ok(false);
+        }
         let is_requested = self.slot.compaction.is_requested();
         if !std::mem::replace(&mut self.compacting.was_requested, is_requested) && is_requested {
             // A copy that started before the request may include records that were deleted since.
@@ -176,6 +180,7 @@ impl<D: Disk> Metastore<D> {
         let is_started = self.compacting.is_copying() || self.slot.compaction.is_requested();
         Ok(self.may_hurry()
             && self.restoring.is_none()
+            && !self.is_standing_in
             && (is_started || self.is_compaction_due(live)))
     }
 
@@ -183,6 +188,7 @@ impl<D: Disk> Metastore<D> {
     pub(super) fn close_if_oversized(&mut self) -> Result<(), StoreFault> {
         let is_idle = !self.compacting.is_copying() && self.restoring.is_none();
         if is_idle
+            && !self.is_standing_in
             && self.compacting.retry_in_place_in == 0
             && self.space.as_ref().is_some_and(Space::is_oversized)
         {

@@ -16,13 +16,11 @@ use std::sync::Arc;
 
 impl<D: Disk> Metastore<D> {
     /// Shares a budget with the node's other groups. Without it, the store may use its whole volume.
-    #[doc(hidden)]
     pub fn share_disk(&mut self, budget: Arc<DiskBudget>) {
         self.configure_space(|space| space.budget = budget);
     }
 
     /// Lets checkpoints release the log while the group has enough voters. A corrupt store then needs a peer.
-    #[doc(hidden)]
     pub fn allow_snapshots_on_demand(&mut self) {
         self.configure_space(|space| space.may_omit_snapshots = true);
     }
@@ -123,6 +121,9 @@ impl<D: Disk> Metastore<D> {
         }
         let wanted = bytes.max(HALF_EMPTY_FACTOR * meta.bytes);
         if space.room()? < wanted {
+            if self.doubt.is_some() && self.has_local_successor() {
+                self.give_up_file()?;
+            }
             self.release_stale_stores(true);
         }
         let Some(space) = &mut self.space else { return Ok(()) };

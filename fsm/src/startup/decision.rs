@@ -16,10 +16,11 @@
 //! | continues after the store's last entry | trusted | replay from there, without the snapshot |
 //! | starts later, and a snapshot covers the gap | trusted or missing | restore the snapshot, then replay |
 //! | starts later, and no snapshot covers the gap | trusted or missing | restore a peer's snapshot; reject without peers |
-//! | starts at 1, or a snapshot covers its start | not trusted | set the store aside and rebuild it |
-//! | starts later, with no snapshot | not trusted | set the store aside and restore a peer's snapshot; reject without peers |
+//! | is intact, and starts at 1 or after a snapshot | corrupt | set the store aside and rebuild it |
+//! | any other | corrupt | keep the store until it has a successor; reject if none can arrive |
+//! | any | unreadable | the same |
 
-use holdfast_consensus::fault::REPLACEMENT;
+use holdfast_consensus::fault::{HasRemedy, REPLACEMENT, Remedy, StoreFault};
 use holdfast_consensus::reconcile::{Mismatch, Next};
 use holdfast_consensus::{Index, LogId, Recovered, Term};
 use thiserror::Error;
@@ -33,6 +34,8 @@ pub enum StoreFacts {
     Holds(LogId),
     /// It is internally inconsistent, so none of its content can be trusted.
     Untrusted(String),
+    /// A read of its file failed.
+    Unreadable(String),
     /// This node must not use or replace it. The text gives the cause and the remedy.
     Foreign(String),
 }
@@ -57,11 +60,16 @@ pub enum Plan {
         /// Why it cannot be trusted.
         why: String,
     },
+    /// The store stays in place, and is verified again until it passes or has a verified successor.
+    Keep {
+        /// Why it is not used.
+        fault: StoreFault,
+    },
     /// The log is fenced. The directory is opened read-only, and the unverified log is not compared
     /// with the store.
     Look {
         /// Why the log is fenced.
-        held: String,
+        fenced: String,
     },
     /// The node does not start.
     Refuse(Refused),
@@ -115,20 +123,46 @@ pub enum Refused {
         /// First entry of the log.
         first: Index,
     },
+    /// A read of the store failed, and nothing is here to rebuild it from.
+    #[error(
+        "{why}; the snapshot and the log do not hold the whole state, so the store cannot be rebuilt \
+         locally. The store was not changed, and may be intact. Check the disk, and try again"
+    )]
+    Unreadable {
+        /// The read that failed.
+        why: String,
+    },
     /// The store is another cluster's or a newer build's.
     #[error("{0}")]
     Foreign(String),
 }
 
+impl HasRemedy for Refused {
+    fn remedy(&self) -> Option<Remedy> {
+        match self {
+            Self::StoreAhead { .. }
+            | Self::Diverged { .. }
+            | Self::SnapshotDiverged { .. }
+            | Self::Gap { .. }
+            | Self::Unrepairable { .. } => Some(Remedy::Replace),
+            Self::Unreadable { .. } | Self::Foreign(_) => None,
+        }
+    }
+}
+
 /// Decides what startup does with the store. This is a pure, total function.
 #[must_use]
 pub fn decide(log: &Recovered, store: &StoreFacts) -> Plan {
-    let applied = match (store, &log.held) {
+    let applied = match (store, &log.fenced) {
         (StoreFacts::Foreign(why), _) => return Plan::Refuse(Refused::Foreign(why.clone())),
         // The verified part of a fenced log may end anywhere, so it cannot be compared with the
         // store.
-        (_, Some(why)) => return Plan::Look { held: why.clone() },
+        (_, Some(why)) => return Plan::Look { fenced: why.clone() },
         (StoreFacts::Untrusted(why), None) => return rebuild(log, why),
+        (StoreFacts::Unreadable(why), None) if !is_complete(log) => {
+            return Plan::Refuse(Refused::Unreadable { why: why.clone() });
+        }
+        (StoreFacts::Unreadable(why), None) => return rebuild(log, why),
         (StoreFacts::Empty, None) => LogId::default(),
         (StoreFacts::Holds(last), None) => *last,
     };
@@ -142,27 +176,42 @@ pub fn decide(log: &Recovered, store: &StoreFacts) -> Plan {
 
 /// Like [`decide`], for a member that will run and can therefore get a snapshot from its peers.
 pub(super) fn decide_online(log: &Recovered, store: &StoreFacts) -> Plan {
-    match decide(log, store) {
-        Plan::Refuse(Refused::Gap { .. }) if log.has_peers() => {
+    let plan = decide(log, store);
+    let can_be_replaced = log.fenced.is_none() && (log.has_peers() || is_covered(log));
+    match (store, plan) {
+        (_, Plan::Refuse(Refused::Gap { .. })) if log.has_peers() => {
             Plan::Install { snapshot: log.base }
         }
-        Plan::Refuse(Refused::Unrepairable { why, .. }) if log.has_peers() => {
-            Plan::SetAside { why }
+        (StoreFacts::Untrusted(why), _) if can_be_replaced && !is_complete(log) => {
+            Plan::Keep { fault: StoreFault::Untrusted(why.clone()) }
         }
-        plan => plan,
+        (StoreFacts::Unreadable(why), _) if can_be_replaced => {
+            Plan::Keep { fault: StoreFault::Unreadable { detail: why.clone() } }
+        }
+        (_, plan) => plan,
     }
 }
 
 /// [`decide`] or [`decide_online`].
 pub(crate) type Decide = fn(&Recovered, &StoreFacts) -> Plan;
 
-/// Plans the rebuild of a corrupt store, if the local snapshot and log cover all entries.
+/// True if the local snapshot and log cover all entries.
+fn is_covered(log: &Recovered) -> bool {
+    log.snapshot.as_ref().map_or(Index(0), |meta| meta.last.index) >= log.base.index
+}
+
+/// True if the local snapshot and log are a verified successor of the store. Opening the log has read both.
+fn is_complete(log: &Recovered) -> bool {
+    is_covered(log) && log.corrupt.is_empty()
+}
+
+/// Plans the rebuild of a corrupt store.
 fn rebuild(log: &Recovered, why: &str) -> Plan {
-    let covered = log.snapshot.as_ref().is_some_and(|meta| meta.last.index >= log.base.index);
     let why = why.to_owned();
-    match log.base.index == Index(0) || covered {
-        true => Plan::SetAside { why },
-        false => Plan::Refuse(Refused::Unrepairable { why, first: log.first }),
+    if is_covered(log) {
+        Plan::SetAside { why }
+    } else {
+        Plan::Refuse(Refused::Unrepairable { why, first: log.first })
     }
 }
 
@@ -282,14 +331,14 @@ mod tests {
 
     #[test]
     fn fenced_log_opens_read_only_unless_store_is_foreign() {
-        let held = Recovered { held: Some("no header".to_owned()), ..log(0, 9, None) };
+        let fenced = Recovered { fenced: Some("no header".to_owned()), ..log(0, 9, None) };
         let untrusted = StoreFacts::Untrusted("torn".to_owned());
         // The verified part of the log may end anywhere, so it cannot be compared with the store.
         for store in [StoreFacts::Empty, applied_to(4), applied_to(40), untrusted] {
-            assert_eq!(decide(&held, &store), Plan::Look { held: "no header".to_owned() });
+            assert_eq!(decide(&fenced, &store), Plan::Look { fenced: "no header".to_owned() });
         }
         let foreign = StoreFacts::Foreign("of another cluster".to_owned());
-        assert!(matches!(rejection(decide(&held, &foreign)), Refused::Foreign(_)));
+        assert!(matches!(rejection(decide(&fenced, &foreign)), Refused::Foreign(_)));
     }
 
     #[test]
@@ -297,6 +346,18 @@ mod tests {
         for snapshot in [None, Some(LogId::new(1, 4))] {
             let why = rejection(decide(&log(5, 9, snapshot), &StoreFacts::Empty));
             assert_eq!(why, Refused::Gap { store: Index(0), first: Index(6) });
+        }
+    }
+
+    #[test]
+    fn unreadable_store_is_given_up_only_offline_and_for_a_complete_copy() {
+        let unreadable = StoreFacts::Unreadable("EIO".to_owned());
+        assert!(matches!(decide_online(&log(0, 9, None), &unreadable), Plan::Keep { .. }));
+        assert!(matches!(decide(&log(0, 9, None), &unreadable), Plan::SetAside { .. }));
+        let entry = holdfast_consensus::damage::CorruptEntry { index: Index(4), known: None };
+        for incomplete in [log(5, 9, None), Recovered { corrupt: vec![entry], ..log(0, 9, None) }] {
+            let why = rejection(decide(&incomplete, &unreadable));
+            assert_eq!(why, Refused::Unreadable { why: "EIO".to_owned() });
         }
     }
 
@@ -352,7 +413,9 @@ mod tests {
                     assert!(used.index.0 >= base && at <= last, "{case}");
                     assert!(used.index.0 > at, "the snapshot is newer than the store: {case}");
                 }
-                Plan::SetAside { .. } => panic!("a trusted store is never set aside: {case}"),
+                Plan::SetAside { .. } | Plan::Keep { .. } => {
+                    panic!("a trusted store is never set aside: {case}")
+                }
                 Plan::Refuse(Refused::StoreAhead { .. }) => assert!(at > last, "{case}"),
                 Plan::Refuse(Refused::SnapshotDiverged { snapshot: found, .. }) => {
                     assert!(found.index.0 <= at && at <= last, "{case}");
@@ -364,7 +427,7 @@ mod tests {
                 Plan::Fresh => 0,
                 Plan::Replay { .. } => 1,
                 Plan::Install { .. } => 2,
-                Plan::SetAside { .. } | Plan::Look { .. } => 3,
+                Plan::SetAside { .. } | Plan::Keep { .. } | Plan::Look { .. } => 3,
                 Plan::Refuse(_) => 4,
             }] += 1;
         }

@@ -14,6 +14,7 @@ use super::{Directory, Partitions, Refusal};
 use crate::records::VolumeId;
 use crate::store::StoreOptions;
 use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::replica::{ReplicaConfig, ReplicaStatus};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{ClusterId, MemberId, Recovered};
@@ -55,7 +56,7 @@ pub enum End {
         /// The stage that rejected it.
         by: Stage,
         /// Why, with the remedy.
-        why: String,
+        why: Problem,
     },
     /// It would wait to form or join a cluster.
     Waits,
@@ -114,7 +115,7 @@ fn try_start<D: Disk>(
     identity: Option<&Identity>,
     configured: &Configured,
     store: &mut Option<StoreFacts>,
-) -> Result<End, (Stage, String)> {
+) -> Result<End, (Stage, Problem)> {
     let name = configured.name.clone().or_else(|| identity.map(|identity| identity.name.clone()));
     let segment_bytes = configured.segment_bytes.unwrap_or_else(|| segment_bytes(disk));
     let options = HomeOptions {
@@ -123,7 +124,7 @@ fn try_start<D: Disk>(
         fresh_member: MemberId(u64::MAX),
         log: LogOptions { segment_bytes },
     };
-    let rejected = |rejection: Refusal| (rejection.by(), rejection.to_string());
+    let rejected = |rejection: Refusal| (rejection.by(), Problem::of(&rejection));
     let directory = Directory::open(disk.clone(), &options, configured.store, Partitions::Here)
         .map_err(rejected)?;
     if !directory.is_formed() {
@@ -133,7 +134,7 @@ fn try_start<D: Disk>(
     // The seed and the clock affect only timeouts, which a dry run never reaches.
     let member =
         directory.start(|identity| ReplicaConfig::new(identity.member), 0, 0).map_err(rejected)?;
-    member.open_partitions(VolumeId(u128::MAX)).map_err(|e| (Stage::Plane, e.to_string()))?;
+    member.open_partitions(VolumeId(u128::MAX)).map_err(|e| (Stage::Plane, Problem::of(&e)))?;
     let status = Box::new(member.replica.status(0));
     Ok(End::Runs { plan: member.plan, recovered: Box::new(member.log.recovered()), status })
 }

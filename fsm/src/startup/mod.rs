@@ -21,18 +21,19 @@ pub mod preflight;
 
 use crate::memory::MemoryShares;
 use crate::metastore::Metastore;
-use crate::plane::{PartitionStorage, PlaneError};
 use crate::records::VolumeId;
 use crate::store::StoreOptions;
 use decision::{Decide, Plan, StoreFacts, decide_online};
 use explain::Stage;
 use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::fault::{HasRemedy, Problem, Remedy};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{ClusterId, Membership, Micros, Recovered};
 use holdfast_log::disk::Disk;
 use holdfast_log::startup::{self, open_replica};
 use holdfast_log::{DataDir, HomeError, HomeOptions, Identity, Log};
+use holdfast_partitions::plane::{PartitionStorage, PlaneError};
 use open::{StartError, Started};
 use preflight::Preflight;
 use thiserror::Error;
@@ -82,11 +83,21 @@ impl Refusal {
     }
 }
 
+impl HasRemedy for Refusal {
+    fn remedy(&self) -> Option<Remedy> {
+        match self {
+            Self::Directory { why, .. } => why.remedy(),
+            Self::Store(why) => why.remedy(),
+            Self::Replica(why) => why.remedy(),
+        }
+    }
+}
+
 impl From<Refusal> for HomeError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Directory { why, .. } => why,
-            other => Self::Refused(other.to_string()),
+            other => Self::Refused(Problem::of(&other)),
         }
     }
 }
@@ -148,7 +159,6 @@ impl<D: Disk> Directory<D> {
     }
 
     /// Sizes the store by these shares instead of the cache in its settings.
-    #[doc(hidden)]
     pub const fn share_memory(&mut self, shares: MemoryShares) {
         self.memory = Some(shares);
     }
@@ -255,7 +265,6 @@ impl<D: Disk> Directory<D> {
     ///
     /// # Errors
     /// [`StartError`].
-    #[doc(hidden)]
     pub fn into_store(self, cache_bytes: usize) -> Result<Started<D>, StartError> {
         self.open_store(decide_online, Some(cache_bytes))
     }
@@ -318,7 +327,7 @@ impl<D: Disk> startup::Directory for Directory<D> {
 fn storage_error(why: PlaneError) -> Refusal {
     let why = match why {
         PlaneError::Disk(why) => HomeError::Disk(why),
-        why => HomeError::Refused(why.to_string()),
+        why => HomeError::Refused(Problem::of(&why)),
     };
     Refusal::Directory { by: Stage::Plane, why }
 }

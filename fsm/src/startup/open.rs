@@ -5,6 +5,7 @@ use crate::metastore::Metastore;
 use crate::storage::STALE_PREFIX;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::fault::{HasRemedy, Remedy};
 use holdfast_consensus::traits::LogStore;
 use holdfast_log::disk::Disk;
 use holdfast_log::{DataDir, Identity, Log};
@@ -36,6 +37,16 @@ pub enum StartError {
     /// The store could not be read or opened.
     #[error(transparent)]
     Open(#[from] OpenError),
+}
+
+impl HasRemedy for StartError {
+    fn remedy(&self) -> Option<Remedy> {
+        match self {
+            Self::Refused(why) => why.remedy(),
+            Self::Open(OpenError::Disk(fault)) => fault.remedy(),
+            Self::NotFormed | Self::Open(_) => None,
+        }
+    }
 }
 
 /// Opens the store of an open data directory for a member that will run. `options` must have the
@@ -73,9 +84,15 @@ pub(super) fn open_store<D: Disk>(
             return Ok(Started { lock, identity, log, store, plan });
         }
         Plan::SetAside { .. } => set_aside(&disk).map_err(OpenError::from)?,
-        Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } => {}
+        Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } | Plan::Keep { .. } => {}
     }
-    let mut store = match Metastore::open(disk.clone(), options.clone()) {
+    let opened = match &plan {
+        Plan::Keep { fault } => {
+            Ok(Metastore::open_stand_in(disk.clone(), options.clone(), fault.clone())?)
+        }
+        _ => Metastore::open(disk.clone(), options.clone()),
+    };
+    let mut store = match opened {
         // The inspection does not verify the pages of a large store.
         Err(why @ OpenError::Untrusted(_)) if !matches!(facts, StoreFacts::Untrusted(_)) => {
             return open_store(
@@ -85,6 +102,10 @@ pub(super) fn open_store<D: Disk>(
                 &StoreFacts::Untrusted(why.to_string()),
                 decide,
             );
+        }
+        Err(why @ OpenError::Unreadable(_)) if !matches!(plan, Plan::SetAside { .. }) => {
+            let facts = StoreFacts::Unreadable(why.to_string());
+            return open_store(home, disk, options, &facts, decide);
         }
         opened => opened?,
     };
@@ -107,6 +128,7 @@ pub fn facts<D: Disk>(disk: &D, options: &StoreOptions) -> Result<StoreFacts, Op
         Ok(Some(header)) if !header.is_empty() => StoreFacts::Holds(header.last),
         Ok(_) => StoreFacts::Empty,
         Err(error @ OpenError::Untrusted(_)) => StoreFacts::Untrusted(error.to_string()),
+        Err(error @ OpenError::Unreadable(_)) => StoreFacts::Unreadable(error.to_string()),
         Err(error @ OpenError::Disk(_)) => return Err(error),
         Err(error) => StoreFacts::Foreign(error.to_string()),
     })

@@ -15,17 +15,17 @@ use super::explain::Stage;
 use super::open::facts;
 use super::{Partitions, StoreSettings};
 use crate::metastore::Metastore;
-use crate::plane::{DATA_DIRS, PartitionStorage, Volume};
 use crate::storage::ballast;
 use crate::store::{OpenError, STORE_FILE, StoreOptions};
-use holdfast_consensus::fault::{NEVER_OLDER, StoreFault};
+use holdfast_consensus::fault::{NEVER_OLDER, Problem, StoreFault};
 use holdfast_consensus::replica::refuse_alone;
 use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_log::disk::Disk;
 use holdfast_log::layout::{self, IMPORT, RECOVERY, Role};
 use holdfast_log::{
-    Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, remedy, replacement,
+    Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, or_replace, remedy,
 };
+use holdfast_partitions::plane::{DATA_DIRS, PartitionStorage, Volume};
 use std::io;
 
 /// Runs all checks, then opens the log. Like [`super::Directory::open`], for callers that need
@@ -84,9 +84,9 @@ impl Preflight {
         StoreOptions { group, ..(self.store)(identity.cluster, identity.epoch) }
     }
 
-    fn reject<T>(&mut self, by: Stage, why: String) -> Result<T, String> {
+    fn reject<T>(&mut self, by: Stage, why: impl Into<Problem>) -> Result<T, Problem> {
         self.rejected_by = by;
-        Err(why)
+        Err(why.into())
     }
 
     /// Adds the store's configuration to the recovered log. If the entries that added peers to a
@@ -99,7 +99,7 @@ impl Preflight {
     ) -> Recovered {
         let mut log = log.clone();
         let options = self.settings(identity);
-        if !log.holes.is_empty()
+        if !log.corrupt.is_empty()
             && matches!(self.facts, StoreFacts::Holds(_))
             && let Ok(Some(header)) = Metastore::inspect(disk, &options)
         {
@@ -109,7 +109,7 @@ impl Preflight {
     }
 
     /// Rejects a store in a directory that belongs to no cluster.
-    fn check_no_store<D: Disk>(&mut self, disk: &D) -> Result<(), String> {
+    fn check_no_store<D: Disk>(&mut self, disk: &D) -> Result<(), Problem> {
         match disk.is_dir(STORE_FILE) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(e) => self.reject(Stage::Store, access_error(&e)),
@@ -122,22 +122,22 @@ impl Preflight {
 }
 
 impl<D: Disk> Admit<D> for Preflight {
-    fn files(&mut self, disk: &D) -> Result<(), String> {
+    fn files(&mut self, disk: &D) -> Result<(), Problem> {
         // The old member is partly removed, and the new one does not exist yet.
         if disk.is_dir(RECOVERY).is_ok() {
             return Err(format!(
                 "a recovery was interrupted here (`{RECOVERY}`): nothing was changed; run `holdfast recover` on this data directory again"
-            ));
+            ).into());
         }
         if disk.is_dir(IMPORT).is_ok() {
             return Err(format!(
                 "an import into this data directory has not finished (`{IMPORT}`): nothing was changed; run `holdfast import` again, or `holdfast restore` if that was interrupted"
-            ));
+            ).into());
         }
-        check_files(disk, self.partitions).inspect_err(|_| self.has_disk_failed = true)
+        Ok(check_files(disk, self.partitions).inspect_err(|_| self.has_disk_failed = true)?)
     }
 
-    fn member(&mut self, disk: &D, identity: &Identity) -> Result<(), String> {
+    fn member(&mut self, disk: &D, identity: &Identity) -> Result<(), Problem> {
         if identity.state == IdentityState::Empty {
             return self.check_no_store(disk);
         }
@@ -151,7 +151,7 @@ impl<D: Disk> Admit<D> for Preflight {
             && let Err(why) =
                 PartitionStorage::check_heir(disk, identity.cluster, &identity.name, may_inherit)
         {
-            return self.reject(Stage::Plane, why.to_string());
+            return self.reject(Stage::Plane, Problem::of(&why));
         }
         let found = facts(disk, &self.settings(identity));
         self.has_disk_failed = found.is_err();
@@ -174,31 +174,33 @@ impl<D: Disk> Admit<D> for Preflight {
         }
     }
 
-    fn log(&mut self, disk: &D, identity: &Identity, log: &Recovered) -> Result<(), String> {
+    fn log(&mut self, disk: &D, identity: &Identity, log: &Recovered) -> Result<(), Problem> {
         if let (IdentityState::Empty, Some(snapshot)) = (&identity.state, &log.snapshot) {
             let what = format!("a snapshot through {} (directory snap)", snapshot.last);
             return self.reject(Stage::Store, lost_log_error(self.group, &what));
         }
         match decide_online(log, &self.facts) {
-            Plan::Refuse(why) => self.reject(Stage::Store, why.to_string()),
+            Plan::Refuse(why) => {
+                self.has_disk_failed = matches!(why, Refused::Unreadable { .. });
+                self.reject(Stage::Store, Problem::of(&why))
+            }
             // During bootstrap, the identity file has a copy of the log's only entry.
             _ if identity.state != IdentityState::Formed => Ok(()),
             _ if self.accepts_unrepairable_log => Ok(()),
             _ => refuse_alone(&self.with_store_membership(disk, identity, log), identity.member)
-                .or_else(|why| self.reject(Stage::Replica, why.to_string())),
+                .or_else(|why| self.reject(Stage::Replica, Problem::of(&why))),
         }
     }
 }
 
 /// The error for a directory that has a store or a snapshot, but no identity and no log.
-fn lost_log_error(group: u64, what: &str) -> String {
-    format!(
+fn lost_log_error(group: u64, what: &str) -> Problem {
+    let why = format!(
         "the data directory holds {what}, but no log and no identity file of the member that it belonged to: that log was \
          lost. Nothing was changed. Put back the whole data directory as it was when the node last ran, {NEVER_OLDER}; \
-         if the files are those of a former member, set its Raft state aside. \
-         {}",
-        replacement(group)
-    )
+         if the files are those of a former member, set its Raft state aside"
+    );
+    or_replace(group, &why)
 }
 
 /// Checks that this process can use every file.

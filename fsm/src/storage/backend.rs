@@ -121,8 +121,12 @@ impl Gate {
     fn record_error<T>(&self, operation: &str, result: io::Result<T>) -> io::Result<T> {
         if let Err(e) = &result {
             let mut first_error = self.first_error.lock().unwrap_or_else(PoisonError::into_inner);
-            first_error
-                .get_or_insert_with(|| io::Error::new(e.kind(), format!("{operation}: {e}")));
+            let text = format!("{operation}: {e}");
+            first_error.get_or_insert(if FailedRead::is_in(e) {
+                io::Error::other(FailedRead(text))
+            } else {
+                io::Error::new(e.kind(), text)
+            });
         }
         result
     }
@@ -130,25 +134,36 @@ impl Gate {
 
 /// Converts an error of the store's file into a fault.
 pub(crate) fn file_fault(what: &str, error: &io::Error) -> StoreFault {
-    match is_corruption_kind(error.kind()) {
-        true => StoreFault::Untrusted(format!("{what}: the file is corrupt: {error}")),
-        false => disk_fault(what, error),
+    if FailedRead::is_in(error) {
+        StoreFault::Unreadable { detail: format!("{what}: {error}") }
+    } else if is_corruption_kind(error.kind()) {
+        StoreFault::Untrusted(format!("{what}: the file is corrupt: {error}"))
+    } else {
+        disk_fault(what, error)
     }
 }
 
-/// The text of the error that [`unreadable`] returns. A recovery recognizes a failed read by it.
-pub(crate) const UNREADABLE: &str = "a block is unreadable";
+/// Marks the error of a read of the store's file, on its way through redb.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct FailedRead(String);
 
-/// A block that cannot be read is as lost as one with the wrong content. btrfs and ZFS also report a flipped bit this way.
+impl FailedRead {
+    fn is_in(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
+    }
+}
+
+/// Marks the error of a read, unless it is about memory or about the length of the file.
 fn unreadable(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::OutOfMemory | io::ErrorKind::UnexpectedEof => error,
-        _ => io::Error::new(io::ErrorKind::InvalidData, format!("{UNREADABLE}: {error}")),
+        _ => io::Error::other(FailedRead(format!("a block is unreadable: {error}"))),
     }
 }
 
 /// True for I/O errors that indicate corrupt content: the file is not a database, or a page is
-/// [`unreadable`] or beyond its end.
+/// beyond its end.
 fn is_corruption_kind(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

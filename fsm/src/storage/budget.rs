@@ -31,7 +31,6 @@ const UNLIMITED: u64 = 1 << 50;
 
 /// The disk space that all groups of a node share.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct DiskBudget {
     setting: Option<u64>,
     pub(super) segment_bytes: u64,
@@ -62,8 +61,8 @@ struct Volume {
 
 /// A node's data and its limits, in bytes.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DiskUsage {
+    /// The disk space that the node may use.
     pub budget: u64,
     /// The data of all groups, without revision history.
     pub live: u64,

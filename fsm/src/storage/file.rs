@@ -10,8 +10,8 @@ use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::DiskFile;
 use redb::{
-    Builder, Database, Durability, ReadableDatabase, ReadableTable, StorageError, TableDefinition,
-    TableError, Value, WriteTransaction,
+    Builder, CompactionMode, Database, Durability, ReadableDatabase, ReadableTable, StorageError,
+    TableDefinition, TableError, Value, WriteTransaction,
 };
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ impl File {
     /// Moves the pages to the front of the file, and truncates it. It needs almost no space, but no reader may exist.
     pub(crate) fn compact(&mut self) -> Result<(), StoreFault> {
         self.io.flush_buffered().map_err(|e| disk_fault("open the store", &e))?;
-        self.gate.run("compact the store", || self.db.compact())?;
+        self.gate.run("compact the store", || self.db.compact(CompactionMode::Balanced))?;
         self.write(true, |_| Ok(()))
     }
 

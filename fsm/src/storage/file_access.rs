@@ -30,7 +30,6 @@ impl Drop for Scope {
 
 /// Runs reads that may use only memory. Returns `None` if one of them needed the file. That read fails, but the store
 /// stays open.
-#[doc(hidden)]
 pub fn without_file<T>(reads: impl FnOnce() -> T) -> Option<T> {
     let _enclosing = Scope(ACCESS.replace(Access::Forbidden));
     let result = reads();
@@ -38,7 +37,6 @@ pub fn without_file<T>(reads: impl FnOnce() -> T) -> Option<T> {
 }
 
 /// Runs reads, and caches the rows that they look up in the file.
-#[doc(hidden)]
 pub fn caching_rows<T>(reads: impl FnOnce() -> T) -> T {
     let _enclosing = Scope(ACCESS.replace(Access::Caching));
     reads()

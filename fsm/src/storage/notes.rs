@@ -136,7 +136,7 @@ fn write_effects(
         let Some((newest, _)) = notes.iter().rfind(|it| it.0 != PERMANENT) else { return Ok(()) };
         // Prune up to twice as many as were added, so that the table shrinks to its limit.
         for _ in 0..2 * notes.len() {
-            let oldest = table.range::<u64>(..)?.next().transpose()?.map(|row| row.0.value());
+            let oldest = table.range(..)?.next().transpose()?.map(|row| row.0.value());
             let Some(oldest) = oldest.filter(|oldest| oldest + RETAINED_ENTRIES < newest.0) else {
                 break;
             };

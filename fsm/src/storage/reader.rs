@@ -11,8 +11,8 @@ use crate::digest::record_hash;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use redb::{
-    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
-    StorageError, TableDefinition,
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable,
+    ReadableTableMetadata, StorageError, TableDefinition,
 };
 use std::borrow::Cow;
 use std::ops::{Bound, Deref};
@@ -179,7 +179,7 @@ impl<M> State<M> {
         let layers = [newer, &self.active, &self.frozen];
         let mut changes = merged(layers, (from, end.unwrap_or(&[NOTES])), order).peekable();
         let bounds = (Bound::Included(from), end.map_or(Bound::Unbounded, Bound::Excluded));
-        let mut stored = Contained::new(gate.run("scan the map", || table.range::<&[u8]>(bounds))?);
+        let mut stored = Contained::new(gate.run("scan the map", || table.range(bounds))?);
         let mut removals = 0;
         loop {
             let row = gate.run("scan the map", || order.next(&mut *stored).transpose())?;

@@ -68,7 +68,7 @@ fn merge_range(
         let mut old_bytes = 0;
         // The places between the old records at which rows are added.
         let mut gaps = 0;
-        for old in table.range::<&[u8]>(first.key()..=last.key())? {
+        for old in table.range(first.key()..=last.key())? {
             let (key, value) = old?;
             let old = Row::new(key.value(), Some(value.value()));
             old_bytes += old.weight();

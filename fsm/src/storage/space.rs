@@ -2,7 +2,8 @@
 //!
 //! The *reserve* is the ballast for a checkpoint and the space for two snapshots. A group that cannot hold it, or whose
 //! disk is full, is *low*. It still applies entries, but its clients must not add data. With snapshots on demand, a
-//! group holds more than the smallest ballast only while free space is short.
+//! group holds more than the smallest ballast only while free space is short. It also needs only one snapshot, so its
+//! log may borrow the space of the second while a follower catches up.
 
 mod spool;
 
@@ -41,6 +42,7 @@ const REST_BYTES: u64 = 64 << 20;
 pub(crate) struct Status {
     pub(crate) usage: DiskUsage,
     pub(crate) log_share: u64,
+    pub(crate) log_loan: u64,
     pub(crate) log_target: u64,
     pub(crate) wants_snapshot: bool,
     pub(crate) snapshots_on_demand: bool,
@@ -81,6 +83,8 @@ pub(crate) struct Space<D: Disk> {
     ticked_at: u64,
     /// The size of the log when there ceased to be space for either a segment or a snapshot.
     cornered_log: Option<u64>,
+    /// The part of the second snapshot's space that the log has taken.
+    borrowed_by_log: u64,
     quiet_seconds: u64,
     /// The seconds since the last successful measurement.
     unmeasured_seconds: u64,
@@ -137,6 +141,7 @@ impl<D: Disk> Space<D> {
             quiet_seconds,
             unmeasured_seconds: 0,
             cornered_log: None,
+            borrowed_by_log: 0,
             unit,
             compact_bytes,
         }
@@ -324,6 +329,7 @@ impl<D: Disk> Space<D> {
         let Sizes { state, pages, file, used, .. } = self.sizes;
         let exports = self.budget.exports.load(Ordering::Relaxed);
         let segment = self.budget.segment_bytes;
+        self.update_log_loan(log);
         let is_exhausted = self.limit_log(log, exports + borrowed.copy);
         let reusable = file.saturating_sub(pages);
         let Status { mut room, mut spare, .. } = self.status;
@@ -333,12 +339,12 @@ impl<D: Disk> Space<D> {
             let backlog = store.backlog();
             let observed = store.last_checkpoint_bytes().max(backlog.bytes() as u64);
             let cost = backlog.cost.min(pages).min(observed).saturating_sub(reusable);
-            let set_aside = self.shares.set_aside;
-            let is_spare_lent = exports > 0 || set_aside > 0 && room + spare + set_aside >= state;
+            let lent = self.shares.set_aside + self.borrowed_by_log;
+            let is_spare_lent = exports > 0 || lent > 0 && room + spare + lent >= state;
             self.low = match self.refill(ballast, cost, &mut room) {
                 Err(e) if !is_full(&e) => return Err(e),
-                // An export or a state that is set aside may have borrowed the spare. That matters only once the log has
-                // grown into the rest.
+                // An export, the log or a state that is set aside may have borrowed the spare. That matters only once the
+                // log has grown into the rest.
                 Err(_)
                     if is_spare_lent
                         && room > self.ballast_min()
@@ -363,6 +369,7 @@ impl<D: Disk> Space<D> {
         self.status = Status {
             usage: self.shares.usage,
             log_share: self.shares.log,
+            log_loan: self.status.log_loan,
             log_target: if self.is_at_rest() { resting_log } else { u64::MAX },
             wants_snapshot: self.should_shrink() && newest > state / 8 * 9 + self.unit / 4,
             snapshots_on_demand: self.status.snapshots_on_demand,
@@ -377,11 +384,24 @@ impl<D: Disk> Space<D> {
         Ok(())
     }
 
+    /// Decides how much the log may borrow, and records how much it has.
+    ///
+    /// Invariant: the loan is at most the space of one snapshot, and ends before the group would be low. That is enough
+    /// for a follower whose link is faster than the writes, because less than the state is written during its transfer.
+    fn update_log_loan(&mut self, log: u64) {
+        let Status { room, spare, snapshots_on_demand, .. } = self.status;
+        let most = if snapshots_on_demand { self.sizes.state } else { 0 };
+        // The oldest segment is retained whole, and the active one is preallocated.
+        let own = self.shares.log + 2 * self.budget.segment_bytes;
+        self.borrowed_by_log = log.saturating_sub(own).min(most);
+        self.status.log_loan = (log + room + spare).saturating_sub(own + self.margin()).min(most);
+    }
+
     /// Keeps a lagging log from taking the space of the snapshot that would release it. If that snapshot cannot fit even
     /// once the `lent` bytes return, only deletes help, and they need log. Returns [`Status::is_exhausted`].
     fn limit_log(&mut self, log: u64, lent: u64) -> bool {
         let (Status { room, spare, .. }, segment) = (self.status, self.budget.segment_bytes);
-        let limit = 2 * (self.shares.log + segment);
+        let limit = 2 * (self.shares.log + segment) + self.status.log_loan;
         let needed = if self.status.snapshots_on_demand { 0 } else { self.sizes.state };
         let can_snapshot = room + spare + lent >= needed;
         let is_limited = can_snapshot && !self.waits_for_commit();
@@ -419,7 +439,9 @@ impl<D: Disk> Space<D> {
             self.ballast.shrink(|_| wanted)?;
         }
         // A state that is set aside borrows the spare. Holding it anyway would leave no room to the logs of both groups.
-        let withheld = self.shares.set_aside.min(2 * self.margin());
+        // A log that borrows it is still growing.
+        let lent = if self.borrowed_by_log > 0 { u64::MAX } else { self.shares.set_aside };
+        let withheld = lent.min(2 * self.margin());
         if *room < withheld && self.status.spare > 0 {
             self.snapshots().map_or(Ok(()), SnapshotFiles::release_space)?;
             *room += self.status.spare;

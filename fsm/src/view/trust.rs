@@ -1,4 +1,4 @@
-//! The full scan that verifies a store against its digest.
+//! The full scan that verifies a store against its digest, and the scrub that verifies its file afterwards.
 
 use super::{ReadError, Slot, View};
 use crate::header::HEADER_KEY;
@@ -9,6 +9,9 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_partitions::metadata::Trust;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// The bytes that one call of [`View::scrub`] verifies.
+pub const SCRUB_STEP_BYTES: u64 = 256 << 10;
 
 /// The result of one step of a [`DigestWalk`].
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ impl DigestWalk {
             return Ok(false);
         }
         self.tally.check(&self.reader.header)?;
-        if self.view.space_status().is_some_and(|it| it.snapshots_on_demand && it.needs_density) {
+        if self.view.needs_density() {
             self.store.measure_density(&self.reader.base)?;
         }
         Ok(true)
@@ -122,15 +125,54 @@ impl View {
         })
     }
 
-    /// True if a standing snapshot would have read the whole store again by now, but the store has none. A scan then
-    /// finds corruption, and measures the pages, in its place.
+    /// Verifies [`SCRUB_STEP_BYTES`] of the store's file against their checksums, past redb's cache and the kernel's. A pass
+    /// starts at zero. Returns the next offset, or `None` at the end of the file.
+    ///
+    /// Invariant: a bit that has flipped on the device is found, even if no read ever misses a cache.
+    ///
+    /// # Errors
+    /// [`ReadError::Store`] if a block differs or cannot be read; the store is closed.
+    pub fn scrub(&self, offset: u64) -> Result<Option<u64>, ReadError> {
+        let (generation, _, store, _) = self.open_store()?;
+        let next = store.scrub(offset, SCRUB_STEP_BYTES);
+        next.map_err(|fault| self.close_on_fault(generation, store.read().header.last.index, fault))
+    }
+
+    /// Measures the store's pages if its budget needs that, and restarts the count for [`Self::is_scrub_due`].
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn remeasure(&self) -> Result<(), ReadError> {
+        let (generation, _, store, _) = self.open_store()?;
+        self.slot.unscanned_bytes.store(0, Ordering::Relaxed);
+        if !self.needs_density() {
+            return Ok(());
+        }
+        let reader = store.read();
+        let measured = store.measure_density(&reader.base);
+        measured.map_err(|fault| self.close_on_fault(generation, reader.header.last.index, fault))
+    }
+
+    /// True if the budget needs a measurement of the pages, and no standing snapshot takes one.
+    fn needs_density(&self) -> bool {
+        self.space_status().is_some_and(|it| it.snapshots_on_demand && it.needs_density)
+    }
+
+    /// True if a standing snapshot would have made a second copy of the whole store by now, but the store has none.
     #[doc(hidden)]
     #[must_use]
-    pub fn is_scan_due(&self) -> bool {
+    pub fn is_scrub_due(&self) -> bool {
         let unscanned = self.slot.unscanned_bytes.load(Ordering::Relaxed);
         self.space_status().is_some_and(|it| {
             it.snapshots_on_demand && unscanned > it.usage.state.min(it.log_share)
         })
+    }
+
+    /// True if a store is open, and has passed its scan since it was opened.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_scanned(&self) -> bool {
+        self.slot.with(|state| state.store.is_some() && state.verified == Some(state.generation))
     }
 
     /// How far the open store is trusted.

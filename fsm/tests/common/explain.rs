@@ -1,6 +1,7 @@
 //! Compares `explain` with a real start.
 
 use crate::common::*;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::{
@@ -10,9 +11,10 @@ use holdfast_consensus::{Body, Entries, Index, MemberId, Membership, Seq};
 use holdfast_fsm::explain::{Configured, End, Explained, Stage, explain};
 use holdfast_fsm::records::VolumeId;
 use holdfast_fsm::startup::preflight;
-use holdfast_fsm::{Metastore, PartitionStorage, Plan, StoreOptions, start};
+use holdfast_fsm::{Metastore, Plan, StoreOptions, start};
 use holdfast_log::overlay::{Change, Changed};
 use holdfast_log::{DataDir, HomeOptions, LogOptions, MemDisk};
+use holdfast_partitions::plane::PartitionStorage;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
@@ -81,10 +83,10 @@ pub(crate) fn store_options() -> StoreOptions {
 
 /// Performs the start as a node does.
 pub(crate) fn real_start(disk: &MemDisk) -> End {
-    let rejected = |by: Stage, why: String| End::Refused { by, why };
+    let rejected = |by: Stage, why: Problem| End::Refused { by, why };
     let home = match preflight::open(disk.clone(), &home_options(), StoreOptions::small) {
         Ok(home) => home,
-        Err((by, e)) => return rejected(by, e.to_string()),
+        Err((by, e)) => return rejected(by, Problem::of(&e)),
     };
     if !home.is_formed() {
         return End::Waits;
@@ -93,16 +95,16 @@ pub(crate) fn real_start(disk: &MemDisk) -> End {
     let options = StoreOptions::small(cluster, home.identity().epoch);
     let mut started = match start(home, disk.clone(), options) {
         Ok(started) => started,
-        Err(e) => return rejected(Stage::Store, e.to_string()),
+        Err(e) => return rejected(Stage::Store, Problem::of(&e)),
     };
     let config = ReplicaConfig::new(started.identity.member);
     let (log, store) = (&mut started.log, &mut started.store);
     match Replica::<_, Metastore<MemDisk>>::open(config, 0, log, store, 0) {
-        Err(why) => rejected(Stage::Replica, why.to_string()),
+        Err(why) => rejected(Stage::Replica, Problem::of(&why)),
         Ok(replica) => {
             if let Err(e) = PartitionStorage::open(disk.clone(), cluster, "n1", VolumeId(u128::MAX))
             {
-                return rejected(Stage::Plane, e.to_string());
+                return rejected(Stage::Plane, Problem::of(&e));
             }
             End::Runs {
                 plan: started.plan.clone(),
@@ -189,7 +191,7 @@ pub(crate) fn outcome_name(explained: &Explained) -> &'static str {
             Plan::Fresh => "fresh",
             Plan::Replay { .. } => "replay",
             Plan::Install { .. } => "install",
-            Plan::SetAside { .. } => "set aside",
+            Plan::SetAside { .. } | Plan::Keep { .. } => "set aside",
             Plan::Look { .. } => "look",
             Plan::Refuse(_) => "refuse",
         },

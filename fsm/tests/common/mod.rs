@@ -25,10 +25,10 @@ use holdfast_fsm::command::{
     AbortMove, AssignPartition, AttachChild, CompleteMove, CreateTopic, DeleteTopic, DetachChild,
     PartitionRef, PutMember, SetTarget,
 };
-use holdfast_fsm::guard::RuntimeStatus;
 use holdfast_fsm::records::{Owner, VolumeId};
 use holdfast_fsm::{Answer, Command, Metastore, Restore, SessionRef, StoreOptions, View, WalkStep};
 use holdfast_log::MemDisk;
+use holdfast_partitions::guard::RuntimeStatus;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x00c1_0000_0000_0000_0000_0000_0000_0001);
 

@@ -7,13 +7,13 @@ use crate::common::*;
 use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{MemberId, Term};
-use holdfast_fsm::guard::{Claim, Guard, Keep, Permit};
-use holdfast_fsm::plane::{Cursor, PartitionStorage, Place, PlaneError};
 use holdfast_fsm::records::{CopyStamp, Stamp, VolumeId};
 use holdfast_fsm::{Metastore, View};
 use holdfast_log::MemDisk;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::{KeepAll, LoseAll, PowerLoss, RandomLoss};
+use holdfast_partitions::guard::{Claim, Guard, Keep, Permit};
+use holdfast_partitions::plane::{Cursor, PartitionStorage, Place, PlaneError};
 
 type Machine = Metastore<MemDisk>;
 

@@ -4,7 +4,8 @@ use crate::common::rot::{APPLIED, Detection, FILE, digests, read, store, untrust
 use crate::common::*;
 use holdfast_consensus::Entries;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_fsm::start::{StoreFacts, facts};
+use holdfast_fsm::startup::decision::StoreFacts;
+use holdfast_fsm::startup::open::facts;
 use holdfast_fsm::{Metastore, OpenError};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::LoseAll;

@@ -39,18 +39,18 @@ pub(super) fn check(body: &[u8]) {
     assert_eq!(requests.as_ref().ok().map(Vec::len), count);
     for (request, item) in requests.iter().flatten().zip(&items) {
         assert!(item.starts_with(&request.id.to_le_bytes()));
-        if request.ask != RequestBody::Unknown {
+        if request.request != RequestBody::Unknown {
             assert_eq!(encoded(|out| out.request(request))[FRAME_HEADER..], **item);
         }
     }
     let Ok(replies) = replies else { return };
     let known: Vec<_> = items.iter().filter(|item| (1..=5).contains(&item[4])).collect();
     assert_eq!(replies.len(), known.len());
-    for (Reply { id, said }, item) in replies.into_iter().zip(known) {
-        let again = encoded(|out| out.reply(id, &said)).slice(FRAME_HEADER..);
+    for (Reply { id, response }, item) in replies.into_iter().zip(known) {
+        let again = encoded(|out| out.reply(id, &response)).slice(FRAME_HEADER..);
         // A later version may append to a notification.
         assert!(item[..5] == again[..5] && item[13..].starts_with(&again[13..]));
-        assert_eq!(protocol::replies(again), Ok(vec![Reply { id, said }]));
+        assert_eq!(protocol::replies(again), Ok(vec![Reply { id, response }]));
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn seeds() -> [(String, Vec<u8>); 3] {
         RequestBody::Read(Level::Linearizable, Query::Topics { after: Some(name()), limit: 2 }),
         RequestBody::Read(Level::MaxAgeMs(9), Query::Key(key())),
     ];
-    let requests = requests.map(|ask| Request { id: 1, within_ms: 50, ask });
+    let requests = requests.map(|request| Request { id: 1, within_ms: 50, request });
     let found = |found| ResponseBody::Found { applied: 8, age_ms: Some(3), found };
     let topic =
         Topic { name: name(), incarnation: 1, partitions: 1, retention_ms: None, created_at_ms: 1 };

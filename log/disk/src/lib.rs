@@ -41,6 +41,8 @@ pub mod real;
 mod remedy;
 mod rng;
 mod space;
+#[cfg(feature = "text")]
+pub mod text;
 #[doc(hidden)]
 pub mod tree;
 

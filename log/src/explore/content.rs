@@ -94,8 +94,8 @@ impl Content {
     pub(super) fn of<D: Disk>(log: &Log<D>) -> Result<Self, String> {
         let found = log.recovered();
         // A power failure never corrupts synced data.
-        if !found.holes.is_empty() || found.held.is_some() {
-            return Err(format!("corrupt entries {:?}, fenced {:?}", found.holes, found.held));
+        if !found.corrupt.is_empty() || found.fenced.is_some() {
+            return Err(format!("corrupt entries {:?}, fenced {:?}", found.corrupt, found.fenced));
         }
         let (mut entries, mut from) = (Vec::new(), found.first);
         while from <= found.last.index {

@@ -66,13 +66,13 @@ pub fn fuzz_recover(data: &[u8]) {
     let disk = MemDisk::from_files(files.clone());
     let log = match Log::open(disk.clone(), OWNER, OPTIONS) {
         Ok(log) => log,
-        Err(LogFault::Damaged { .. } | LogFault::Held { .. } | LogFault::Refused(_)) => {
+        Err(LogFault::Damaged { .. } | LogFault::Fenced { .. } | LogFault::Refused(_)) => {
             assert!(disk.files() == files, "a rejected log is not modified");
             return;
         }
         Err(_) => return,
     };
-    if log.recovered().held.is_some() {
+    if log.recovered().fenced.is_some() {
         read_all(&log);
         assert!(disk.files() == files, "a fenced log is not modified");
         return;
@@ -139,7 +139,7 @@ fn check_append<D: Disk>(disk: &D, mut log: Log<D>) {
     let again = Log::open(disk.clone(), OWNER, OPTIONS).map(|log| log.recovered());
     assert!(
         again.as_ref().is_ok_and(|r| {
-            (r.last, r.base) == (id, found.base) && r.holes == found.holes && r.held.is_none()
+            (r.last, r.base) == (id, found.base) && r.corrupt == found.corrupt && r.fenced.is_none()
         }),
         "what was acknowledged is found again: {again:?} after {found:?}"
     );
@@ -150,7 +150,7 @@ fn read_all<D: Disk>(log: &Log<D>) {
     let found = log.recovered();
     let mut from = found.first;
     while from <= found.last.index {
-        if corrupt_at(&found.holes, from).is_some() {
+        if corrupt_at(&found.corrupt, from).is_some() {
             from = from.next();
             continue;
         }

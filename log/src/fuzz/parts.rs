@@ -120,12 +120,12 @@ pub fn fuzz_dump(data: &[u8]) {
     if let Ok(report) = &report
         && report.fault.is_none()
     {
-        let held = !proved.as_ref().is_ok_and(|found| found.held.is_none());
+        let fenced = !proved.as_ref().is_ok_and(|found| found.fenced.is_none());
         let refused = !matches!(
             proved,
             Err(LogFault::Unopened { .. } | LogFault::Poisoned { .. } | LogFault::Full { .. })
         );
-        assert!(!(held && refused), "{proved:?} after {report:?}");
+        assert!(!(fenced && refused), "{proved:?} after {report:?}");
     }
 }
 

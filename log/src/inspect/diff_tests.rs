@@ -151,8 +151,8 @@ fn corrupt(disk: &MemDisk, kind: &str, index: Option<u64>) {
 fn corrupt_entry_is_compared_by_identity() {
     let (intact, corrupted) = (of(&[1; 40], 40, 1), of(&[1; 40], 40, 1));
     corrupt(&corrupted, "entry", Some(5));
-    let holes = evidence(&corrupted).unwrap().side().report.holes.clone();
-    assert!(holes.len() == 1 && !holes[0].crc.is_empty(), "{holes:?}");
+    let corrupt = evidence(&corrupted).unwrap().side().report.corrupt.clone();
+    assert!(corrupt.len() == 1 && !corrupt[0].crc.is_empty(), "{corrupt:?}");
     assert_eq!(diff(&intact, &corrupted).verdict, Verdict::Same);
     let mut others = entries(&[1; 40]);
     others[4] = entry(1, 5, "y");

@@ -16,7 +16,7 @@ use crate::recovery::rules::HeaderState;
 use crate::snapshot_files;
 use crate::state::State;
 use holdfast_consensus::damage::CorruptEntry;
-use holdfast_consensus::fault::LogFault;
+use holdfast_consensus::fault::{LogFault, Problem};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Recovered, SnapshotMeta, Term};
 use serde::Serialize;
 
@@ -110,16 +110,22 @@ pub struct Report {
     /// The corrupt ranges, each with its recovery rule.
     pub damage: Vec<DamageInfo>,
     /// Entries that are unreadable until they are repaired from a peer.
-    pub holes: Vec<CorruptEntryInfo>,
+    #[serde(rename = "holes")]
+    pub corrupt: Vec<CorruptEntryInfo>,
     /// Why the log cannot be opened, if it cannot.
-    pub fault: Option<String>,
+    #[serde(serialize_with = "message_only")]
+    pub fault: Option<Problem>,
+}
+
+fn message_only<S: serde::Serializer>(fault: &Option<Problem>, to: S) -> Result<S::Ok, S::Error> {
+    fault.as_ref().map(|problem| &problem.message).serialize(to)
 }
 
 impl Report {
     /// True if the log can be opened, nothing in it is corrupt, and every snapshot file verifies.
     #[must_use]
     pub fn healthy(&self) -> bool {
-        let intact = self.damage.is_empty() && self.holes.is_empty();
+        let intact = self.damage.is_empty() && self.corrupt.is_empty();
         intact && self.fault.is_none() && self.snapshots.iter().all(|s| s.fault.is_none())
     }
 }
@@ -130,18 +136,18 @@ impl Report {
 /// # Errors
 /// The reason startup would reject the log, or an I/O error.
 pub fn proved<D: Disk>(disk: &D) -> Result<Recovered, LogFault> {
-    let (_, (state, held)) = with_stable_files(disk, recovery::dry_run)?;
-    Ok(Recovered { held, ..state.recovered() })
+    let (_, (state, fenced)) = with_stable_files(disk, recovery::dry_run)?;
+    Ok(Recovered { fenced, ..state.recovered() })
 }
 
 /// Reads a directory's identity. Returns `None` if it has none.
 ///
 /// # Errors
-/// [`LogFault::Refused`] if the identity file cannot be used, or another I/O error.
+/// [`LogFault::NeedsOperator`] if the identity file cannot be used, or another I/O error.
 pub fn identity<D: Disk>(disk: &D) -> Result<Option<Identity>, LogFault> {
     Identity::read(disk).map_err(|bad| match bad {
         BadIdentity::Disk(e) => read_fault("read the identity file", &e),
-        BadIdentity::Refused(why) => LogFault::Refused(why),
+        BadIdentity::Refused(why) => LogFault::NeedsOperator(why),
     })
 }
 
@@ -184,29 +190,28 @@ pub(crate) fn verify_files<D: Disk>(
         voted_for: None,
         snapshots: snapshots(disk)?,
         damage: Vec::new(),
-        holes: Vec::new(),
+        corrupt: Vec::new(),
         fault: None,
     };
     let mut replayed = None;
     match analyze(files, None) {
         Ok(analysis) => {
             let (state, fenced) = recovery::replay_read_only(&analysis);
-            report.fault = fenced;
+            report.fault = fenced.as_deref().map(Problem::of_fence);
             report.durable = (analysis.durable.segment, analysis.durable.offset);
             (report.term, report.voted_for) = (state.hard.term, state.hard.voted_for);
             report.last = state.last;
-            report.holes = corrupt_entries(&state);
+            report.corrupt = corrupt_entries(&state);
             describe(&mut report, files, &analysis)?;
             replayed = Some(state);
         }
         Err(fault @ (LogFault::Unopened { .. } | LogFault::Poisoned { .. })) => return Err(fault),
         Err(fault) => {
-            let text = fault.to_string();
             for (unique, loaded) in &files.segments {
-                let state = if text.contains(&loaded.path) { "damaged" } else { "unknown" };
+                let state = if loaded.header.is_err() { "damaged" } else { "unknown" };
                 report.segments.push(segment_info(*unique, loaded, None, state));
             }
-            report.fault = Some(text);
+            report.fault = Some(Problem::of(&fault));
         }
     }
     Ok((report, replayed))

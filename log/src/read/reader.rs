@@ -235,7 +235,7 @@ impl<D: Disk> LogReader for Reader<D> {
         })
     }
 
-    fn holes(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
+    fn corrupt(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
         let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
         let corrupt = |index: Index| {
             let place = index.0.checked_sub(table.first.0).and_then(|n| usize::try_from(n).ok());

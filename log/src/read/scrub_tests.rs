@@ -332,7 +332,7 @@ fn poisoned_and_fenced_logs_are_scrubbed_unmodified() {
     disk.flip_bit(&newest, HEADER_COPY + 48, 1).unwrap();
     let disk = disk.kill();
     let log = open(&disk);
-    assert!(log.recovered().held.is_some());
+    assert!(log.recovered().fenced.is_some());
     let record = records_of(&disk, &log.segments[log.segments.keys().next().unwrap()]);
     let entry = record.iter().find(|r| r.kind == "entry").unwrap();
     disk.flip_bit(&entry.file, entry.offset + 40, 1).unwrap();

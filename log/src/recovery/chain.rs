@@ -107,9 +107,11 @@ impl Chain {
                 Some(loaded) => {
                     let none =
                         || fence_reason(&loaded.path, 0, "S9", "no segment of the log can be used");
-                    Err(LogFault::Held { why: chain.fenced.unwrap_or_else(none) })
+                    Err(LogFault::Fenced { why: chain.fenced.unwrap_or_else(none) })
                 }
-                None => chain.fenced.map_or(Ok(Self::default()), |why| Err(LogFault::Held { why })),
+                None => {
+                    chain.fenced.map_or(Ok(Self::default()), |why| Err(LogFault::Fenced { why }))
+                }
             };
         }
         loop {

@@ -75,7 +75,7 @@ impl<F: DiskFile> Opened<F> {
             segments.insert(link.header.unique, Arc::new(segment));
         }
         let Some((_, active)) = segments.last_key_value() else {
-            return Err(LogFault::Held { why });
+            return Err(LogFault::Fenced { why });
         };
         let (active, bytes) = (Arc::clone(active), active.header.bytes);
         Ok(Self {

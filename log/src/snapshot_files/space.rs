@@ -6,6 +6,7 @@
 //! Invariant: neither an open file nor the newest snapshot that reaches the log is overwritten or
 //! removed here. A spare is never resumed, because the chunks of its earlier content would verify.
 
+use super::list_or_create;
 use super::{DIR, KEPT, SnapshotFiles, index_in, published_path};
 use crate::disk::{Disk, DiskFile, Mode, grow_within, is_full, shrink_to};
 use holdfast_consensus::Index;
@@ -51,14 +52,14 @@ impl<D: Disk> SnapshotFiles<D> {
     /// that did not verify is in neither list, because it is evidence.
     fn files(&self, space: &Space) -> io::Result<(Vec<String>, Vec<String>)> {
         let known = Vec::from_iter(self.published().iter().map(published_path));
-        let paths = self.disk.list(DIR)?.into_iter().map(|name| format!("{DIR}/{name}"));
+        let paths = list_or_create(&self.disk)?.into_iter().map(|name| format!("{DIR}/{name}"));
         Ok(paths
             .filter(|it| it.ends_with(SPARE) || it.ends_with(".partial") || known.contains(it))
             .partition(|it| known.last() != Some(it) && !space.is_open(it)))
     }
 
     fn unused_spare(&self) -> io::Result<String> {
-        let names = self.disk.list(DIR)?;
+        let names = list_or_create(&self.disk)?;
         let name = (1u32..).map(|n| format!("next-{n}{SPARE}")).find(|it| !names.contains(it));
         Ok(format!("{DIR}/{}", name.expect("a directory holds fewer than 2^32 names")))
     }
@@ -182,7 +183,7 @@ impl<D: Disk> SnapshotFiles<D> {
             matches!(log.read(next, next, 0), Err(LogFault::Compacted { .. }))
         };
         let space = self.space();
-        for name in self.disk.list(DIR)? {
+        for name in list_or_create(&self.disk)? {
             let path = format!("{DIR}/{name}");
             let is_idle =
                 [".snap", ".partial"].iter().any(|it| name.ends_with(it)) && !space.is_open(&path);

@@ -54,8 +54,8 @@ impl State {
             snapshot: None,
             commit: self.commit,
             boot: self.boot,
-            holes: self.corrupt_entries(),
-            held: None,
+            corrupt: self.corrupt_entries(),
+            fenced: None,
         }
     }
 

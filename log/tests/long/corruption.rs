@@ -105,7 +105,7 @@ fn check_recovery(
     let before = disk.files();
     let log = match open(disk) {
         Ok(log) => log,
-        Err(LogFault::Held { .. } | LogFault::Refused(_)) => {
+        Err(LogFault::Fenced { .. } | LogFault::Refused(_)) => {
             assert_eq!(disk.files(), before, "{what}");
             counts.rejected += 1;
             return None;
@@ -120,13 +120,13 @@ fn check_recovery(
                 let want = usize::try_from(at.0 - 1).ok().and_then(|n| expected.entries.get(n));
                 // A fenced log ends at the corruption, so it may show entries that were later
                 // truncated.
-                if found.held.is_none() {
+                if found.fenced.is_none() {
                     assert_eq!(Some(&read.as_slice()[0]), want, "{what}: a wrong entry");
                 }
             }
             Err(LogFault::Damaged { .. }) => {
                 let corrupt =
-                    corrupt_at(&found.holes, at).unwrap_or_else(|| panic!("{what}: {at}"));
+                    corrupt_at(&found.corrupt, at).unwrap_or_else(|| panic!("{what}: {at}"));
                 let want = &expected.entries[usize::try_from(at.0 - 1).unwrap()];
                 let right = want.identity().unwrap();
                 assert!(corrupt.known.is_none_or(|known| known == right), "{what}: {corrupt:?}");
@@ -135,16 +135,16 @@ fn check_recovery(
         }
         at = at.next();
     }
-    if found.held.is_some() {
+    if found.fenced.is_some() {
         assert_eq!(disk.files(), before, "{what}: a fenced log is not modified");
         counts.fenced += 1;
         return None;
     }
     assert_eq!(found.last, expected.entries.last().unwrap().id, "{what}: acknowledged and lost");
     assert_eq!(found.hard, expected.hard, "{what}");
-    match found.holes.iter().any(|corrupt| corrupt.known.is_none()) {
+    match found.corrupt.iter().any(|corrupt| corrupt.known.is_none()) {
         true => counts.unknown += 1,
-        false if found.holes.is_empty() => counts.harmless += 1,
+        false if found.corrupt.is_empty() => counts.harmless += 1,
         false => counts.known += 1,
     }
     Some(found)
@@ -153,14 +153,14 @@ fn check_recovery(
 /// Repairs every corrupt entry, and checks the entire log before and after a restart.
 fn repair_all(disk: &MemDisk, expected: &Acknowledged, recovered: &Recovered, what: &str) {
     let mut log = open(disk).unwrap();
-    let entries: Vec<Entry> = (recovered.holes.iter())
+    let entries: Vec<Entry> = (recovered.corrupt.iter())
         .map(|corrupt| expected.entries[usize::try_from(corrupt.index.0 - 1).unwrap()].clone())
         .collect();
     let repaired = log.repair(&entries).unwrap_or_else(|e| panic!("{what}: {e}"));
     assert_eq!(repaired.len(), entries.len(), "{what}");
     for round in 0..2 {
         let found = log.recovered();
-        assert_eq!((&found.holes, &found.held), (&vec![], &None), "{what}: round {round}");
+        assert_eq!((&found.corrupt, &found.fenced), (&vec![], &None), "{what}: round {round}");
         let mut all = Vec::new();
         while all.len() < expected.entries.len() {
             let from = Index(all.len() as u64 + 1);
@@ -318,7 +318,7 @@ fn corrupt_log() -> (MemDisk, Acknowledged) {
 fn crash_during_recovery_keeps_corruption_verdicts() {
     let (disk, expected) = corrupt_log();
     let files = disk.files();
-    let named = |found: &Recovered| found.holes.iter().map(|h| h.index.0).collect::<Vec<_>>();
+    let named = |found: &Recovered| found.corrupt.iter().map(|h| h.index.0).collect::<Vec<_>>();
     let mut rng = SplitMix64::new(5);
     for fuse in 0..40 {
         for choice in 0..3 {
@@ -356,8 +356,8 @@ fn repair_is_crash_safe() {
             let disk = disk.crash(&mut RandomLoss::new(seed));
             let what = format!("fuse {fuse} seed {seed}");
             let found = check_recovery(&disk, &expected, &mut Counts::default(), &what).unwrap();
-            assert!(!acknowledged || found.holes.is_empty(), "{what}");
-            if found.holes.is_empty() {
+            assert!(!acknowledged || found.corrupt.is_empty(), "{what}");
+            if found.corrupt.is_empty() {
                 repaired += 1;
             } else {
                 unrepaired += 1;

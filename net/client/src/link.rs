@@ -274,7 +274,7 @@ impl Link {
         }
         let was_empty = queue.outgoing.is_empty();
         let id = queue.calls.add(PendingCall { reply_to, _permit: permit });
-        if queue.outgoing.request(&Request { id, within_ms, ask: request }).is_err() {
+        if queue.outgoing.request(&Request { id, within_ms, request }).is_err() {
             queue.calls.take(id);
             return Err(CallError::NotSent);
         }
@@ -394,7 +394,7 @@ async fn read(
         let (replies, mut leader) = (replies(body)?, None);
         let mut completed = Vec::with_capacity(replies.len());
         let mut queue = shared.lock();
-        for Reply { id, said: response } in replies {
+        for Reply { id, response } in replies {
             match response {
                 ResponseBody::Leader(term, member) => leader = Some((term, member)),
                 ResponseBody::Leaving => queue.leaving = true,

@@ -56,7 +56,7 @@ impl MockNode {
     /// Receives the next write. Session registrations are handled here, with ids from 1.
     async fn write(&mut self) -> (u32, Slot) {
         loop {
-            let Some(Request { id, ask: RequestBody::Write(command), .. }) =
+            let Some(Request { id, request: RequestBody::Write(command), .. }) =
                 self.received.pop_front()
             else {
                 let frame = read_frame(&mut self.stream, REQUESTS_BYTES);

@@ -162,7 +162,7 @@ impl Builder {
             let (disk, options) = builder.directory(accept_loss)?;
             restore::last_entry::<A>(&disk, &options)
         };
-        blocking(move || read().map_err(|error| Error::of_advised(&error))).await
+        blocking(move || read().map_err(|error| Error::of_host(&error))).await
     }
 
     /// Makes this stopped member the only voter, after a majority was permanently lost. Returns its last entry.
@@ -189,7 +189,7 @@ impl Builder {
             let epoch = clock::random_u64().map_err(HostError::Random)?;
             restore::recover::<A>(&disk, &options, epoch, clock::wall_millis())
         };
-        blocking(move || recover().map_err(|error| Error::of_advised(&error))).await
+        blocking(move || recover().map_err(|error| Error::of_host(&error))).await
     }
 
     /// Makes this stopped member empty, so that it can [join](Host::join), [replace](Host::replace) itself or
@@ -210,7 +210,7 @@ impl Builder {
             Ok(restore::files::set_aside(&disk)?.map(|folder| disk.root().join(folder)))
         });
         let moved = moved.await.map_err(|why| Error::new(ErrorKind::Stopped, why))?;
-        moved.map_err(|error: HostError| Error::of_host(&error, None))
+        moved.map_err(|error: HostError| Error::of_host(&error))
     }
 }
 

@@ -116,9 +116,9 @@ impl Builder {
     /// A setting is invalid, the directory cannot be opened, or this build cannot read its data.
     pub async fn start<A: Replicated>(self, peers: TcpListener) -> Result<Host<A>, Error> {
         self.invalid.map_or(Ok(()), Err)?;
-        let address = address_of(&peers).map_err(|error| Error::of_host(&error.into(), None))?;
+        let address = address_of(&peers).map_err(|error| Error::of_host(&error.into()))?;
         let started = self.inner.start_app_on::<A>(address, peers.into()).await;
-        let inner = started.map_err(|error| Error::of_advised(&error))?;
+        let inner = started.map_err(|error| Error::of_host(&error))?;
         Ok(Host { inner, timeout: self.timeout })
     }
 
@@ -133,7 +133,7 @@ impl Builder {
         self.invalid.map_or(Ok(()), Err)?;
         let started =
             self.inner.segment_bytes(segment_bytes).start_app_on::<A>(address, peers).await;
-        let inner = started.map_err(|error| Error::of_advised(&error))?;
+        let inner = started.map_err(|error| Error::of_host(&error))?;
         Ok((Host { inner: inner.clone(), timeout: self.timeout }, inner))
     }
 }

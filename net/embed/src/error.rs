@@ -1,8 +1,7 @@
 //! The error of every call.
 
-use holdfast_consensus::fault::{LogFault, Refusal, StopReason, StoreFault};
-use holdfast_durable::internal::{Advice, Advised};
-use holdfast_host::internal::{FrontEnd, advises_replacement};
+use holdfast_consensus::fault::{self, HasRemedy, Refusal};
+use holdfast_host::internal::FrontEnd;
 use holdfast_host::{CallError, HostError};
 use std::error::Error as StdError;
 use std::panic::AssertUnwindSafe;
@@ -56,16 +55,21 @@ impl Remedy {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         let is_full =
             matches!(cause.downcast_ref().map(io::Error::kind), Some(StorageFull | QuotaExceeded))
-                || matches!(cause.downcast_ref(), Some(Refusal::DiskFull))
-                || matches!(cause.downcast_ref(), Some(LogFault::Full { .. }));
-        match cause.downcast_ref() {
-            Some(StopReason::UnknownEntryType { .. }) => Some(Self::RunCompatibleBuild),
-            Some(StopReason::Log(fault)) => Self::of_cause(fault),
-            Some(StopReason::StoreRefused { fault: StoreFault::Full { .. }, .. }) => {
-                Some(Self::FreeSpace)
-            }
-            _ if is_full => Some(Self::FreeSpace),
-            _ => advises_replacement(&cause.to_string()).then_some(Self::Replace),
+                || matches!(cause.downcast_ref(), Some(Refusal::DiskFull));
+        is_full.then_some(Self::FreeSpace)
+    }
+
+    fn of_fault(fault: &impl HasRemedy) -> Option<Self> {
+        use fault::Remedy as Fault;
+        match fault.remedy()? {
+            Fault::FreeSpace => Some(Self::FreeSpace),
+            Fault::RunCompatibleBuild => Some(Self::RunCompatibleBuild),
+            Fault::Replace | Fault::VerifyLog | Fault::CompareLogs => Some(Self::Replace),
+            Fault::SetAside
+            | Fault::AddMember(_)
+            | Fault::RemoveMember(_)
+            | Fault::ReplaceMember(_)
+            | Fault::SeparateNamesakes(_) => None,
         }
     }
 }
@@ -126,9 +130,9 @@ impl Error {
         Self { message, ..self }
     }
 
-    /// Sets the source, and the remedy that follows from it.
+    /// Sets the source. An error without a remedy gets the one that follows from it.
     pub(crate) fn caused_by(self, cause: impl StdError + Send + Sync + 'static) -> Self {
-        let remedy = Remedy::of_cause(&cause);
+        let remedy = self.remedy.or_else(|| Remedy::of_cause(&cause));
         Self { remedy, source: Source(Some(Arc::new(AssertUnwindSafe(Box::new(cause))))), ..self }
     }
 
@@ -138,28 +142,21 @@ impl Error {
         self
     }
 
-    pub(crate) fn of_advised(advised: &Advised<HostError>) -> Self {
-        Self::of_host(&advised.error, advised.advice)
+    /// An error with the message and the remedy of a fault.
+    pub(crate) fn of_fault(kind: ErrorKind, front_end: FrontEnd, fault: &impl HasRemedy) -> Self {
+        Self::new(kind, front_end.explain(fault)).with_remedy(Remedy::of_fault(fault))
     }
 
-    pub(crate) fn of_host(error: &HostError, advice: Option<Advice>) -> Self {
+    pub(crate) fn of_host(error: &HostError) -> Self {
         let kind = match error {
-            HostError::Config(_) => ErrorKind::Invalid,
+            HostError::Config(_) | HostError::Backup(_) => ErrorKind::Invalid,
             HostError::Disk { .. } | HostError::Directory(_) | HostError::Machine(_) => {
                 ErrorKind::Storage
             }
             _ => ErrorKind::Stopped,
         };
-        let text = error.to_string();
-        let new = Self::new(kind, FrontEnd::Crate.translate(&text));
+        let new = Self::of_fault(kind, FrontEnd::Crate, error);
         match error {
-            _ if advice == Some(Advice::RunCompatibleBuild) => {
-                new.with_remedy(Some(Remedy::RunCompatibleBuild))
-            }
-            // As a source, this error would repeat the executable's advice.
-            _ if advice == Some(Advice::Replace) || advises_replacement(&text) => {
-                new.with_remedy(Some(Remedy::Replace))
-            }
             HostError::Disk { error, .. } | HostError::Random(error) | HostError::Thread(error) => {
                 new.caused_by(io::Error::new(error.kind(), error.to_string()))
             }
@@ -236,6 +233,7 @@ impl StdError for Error {
 mod tests {
     use super::*;
     use holdfast_consensus::Index;
+    use holdfast_consensus::fault::StopReason;
     use std::panic::{RefUnwindSafe, UnwindSafe};
 
     #[test]
@@ -252,12 +250,13 @@ mod tests {
 
     #[test]
     fn a_stopped_member_has_a_remedy() {
-        let stopped = |reason| Error::of_host(&HostError::Stopped(reason), None);
+        let stopped = |reason| Error::of_host(&HostError::Stopped(reason));
         let older = stopped(StopReason::UnknownEntryType { at: Index(1), kind: 9 });
         assert_eq!(older.remedy(), Some(Remedy::RunCompatibleBuild));
         let error = stopped(StopReason::Diverged { at: Index(1), detail: String::new() });
         assert_eq!(error.remedy(), Some(Remedy::Replace));
-        assert!(error.source().is_none() && !error.message.contains("`holdfast "), "{error}");
+        assert!(error.message.contains("`Host::replace`"), "{error}");
+        assert!(!error.message.contains("`holdfast "), "{error}");
     }
 
     #[test]
@@ -267,7 +266,7 @@ mod tests {
         }
         let full = io::ErrorKind::StorageFull;
         let error =
-            clone(&Error::of_host(&HostError::Disk { dir: "d".into(), error: full.into() }, None));
+            clone(&Error::of_host(&HostError::Disk { dir: "d".into(), error: full.into() }));
         assert_eq!(
             error.source().and_then(|it| it.downcast_ref()).map(io::Error::kind),
             Some(full)

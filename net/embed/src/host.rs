@@ -242,7 +242,7 @@ impl<A: Replicated> Host<A> {
 
     fn stop_error(&self, error: &HostError) -> Error {
         let HostError::Stopped(StopReason::UnknownEntryType { at, .. }) = error else {
-            return Error::of_host(error, self.inner.core().remedy());
+            return Error::of_host(error);
         };
         let why = self.inner.view().summary().unsupported;
         let why = why.as_deref().unwrap_or("it needs a later version of the application");
@@ -250,7 +250,7 @@ impl<A: Replicated> Host<A> {
             "cannot apply entry {at}: {why}; upgrade this member to the build that wrote it, and check that the directory and the \
              cluster belong to this application"
         );
-        Error::of_host(error, None).with_message(message)
+        Error::of_host(error).with_message(message)
     }
 
     /// Invariant: a state that no majority shares is neither changed nor served as the cluster's.

@@ -4,7 +4,7 @@ use crate::error::{Error, ErrorKind, Remedy};
 use crate::host::Host;
 use holdfast_durable::internal::version_of;
 use holdfast_durable::replicated::Replicated;
-use holdfast_host::internal::{AdminError, FrontEnd, Operation};
+use holdfast_host::internal::{AdminError, Operation};
 
 impl<A: Replicated> Host<A> {
     /// Adds the node `name` as a voter once it has caught up, or promotes the learner `name`. Start a new node with an
@@ -102,6 +102,6 @@ impl<A: Replicated> Host<A> {
                 return Err(Error::new(ErrorKind::OlderMember, message).with_remedy(Some(remedy)));
             }
         };
-        Err(Error::new(kind, FrontEnd::Crate.translate(&message)).idempotent())
+        Err(Error::new(kind, message).idempotent())
     }
 }

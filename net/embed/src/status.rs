@@ -42,7 +42,7 @@ impl Status {
         let replica = published.replica.as_ref();
         let leader = replica.filter(|_| !published.is_ending()).and_then(|it| it.leader);
         let membership = replica.map(|it| it.membership.clone()).unwrap_or_default();
-        let (connected, me) = (core.peers.acquaintances(), replica.map(|it| it.member));
+        let (connected, me) = (core.peers.known_peers(), replica.map(|it| it.member));
         let members = membership.names.iter().map(|(id, name)| {
             let role = match membership.is_voter(*id) {
                 _ if leader == Some(*id) => Role::Leader,

@@ -74,16 +74,14 @@ fn a_commit_that_fails_on_every_member_discards_no_database() {
 }
 
 #[test]
-fn a_failed_device_counts_the_same_in_a_commit_as_in_a_sync() {
-    for step in ["commit", "sync"] {
-        let (disk, hooks, mut machine) = synced();
-        hooks.set(move |name| match name == step {
-            true => Err(io::Error::from_raw_os_error(EIO).into()),
-            false => Ok(()),
-        });
-        apply_through(&mut machine, 20).and_then(|()| machine.checkpoint()).unwrap_err();
-        assert!(folders(&disk)[0].starts_with("unsynced-1"), "{step}");
-    }
+fn a_failed_device_in_a_commit_discards_no_database() {
+    let (disk, hooks, mut machine) = synced();
+    hooks.set(|name| {
+        if name == "commit" { Err(io::Error::from_raw_os_error(EIO).into()) } else { Ok(()) }
+    });
+    apply_through(&mut machine, 20).unwrap_err();
+    assert_eq!(machine.reopen().unwrap().last.index, Index(10));
+    assert_eq!(folders(&disk), ["database-1"]);
 }
 
 #[test]

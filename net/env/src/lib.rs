@@ -24,6 +24,7 @@ mod time;
 #[cfg(unix)]
 pub use disk::{Input, create_disk, open_disk, open_file, read_file};
 pub use executor::Executor;
+pub use holdfast_disk::text;
 pub use simulation::{
     Accept, Connection, Pending, Reader, Simulation, Wait, Writer, simulate, simulation,
 };

@@ -1,12 +1,13 @@
 //! Large generic code that rarely runs: the dry run of startup, and JSON Schema validation.
 //!
+//! This crate is internal, and may change in any release. Use it only through the crates that re-export its items.
+//!
 //! Rust compiles generic code in the crate that instantiates it. The dry run instantiates the log,
 //! store and replica a second time, on a copy-on-write disk, and validation instantiates most of
 //! `jsonschema`. Here both compile in parallel with the node and without optimisation.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "schemas")]
-#[doc(hidden)]
 pub mod schema;
 
 use holdfast_fsm::explain::{Configured, Explained};

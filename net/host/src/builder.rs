@@ -12,11 +12,12 @@ use crate::plain;
 use crate::restore::{BackupFile, OpenOptions};
 use crate::tls::Security;
 use crate::wording::FrontEnd;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::application::Application;
-use holdfast_durable::internal::{Advised, Backup, StoreSettings, announced, mark_diverged};
+use holdfast_durable::internal::{Backup, StoreSettings, announced, mark_diverged};
 use holdfast_durable::replicated::Replicated;
 use holdfast_log::RealDisk;
 use holdfast_socket::address::HostPort;
@@ -181,26 +182,25 @@ impl Builder {
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {
-        let started = self.start_app_on::<A>(address_of(&listener)?, listener.into()).await;
-        started.map_err(|advised| advised.error)
+        self.start_app_on::<A>(address_of(&listener)?, listener.into()).await
     }
 
-    /// Like [`Builder::start_app`], with a listener that may be simulated. An error has its remedy as data.
+    /// Like [`Builder::start_app`], with a listener that may be simulated.
     #[doc(hidden)]
     pub async fn start_app_on<A: Replicated>(
         self,
         address: SocketAddr,
         listener: Listener,
-    ) -> Result<Host<A::Machine>, Advised<HostError>> {
+    ) -> Result<Host<A::Machine>, HostError> {
         let store_settings = self.store_settings.clone();
         let open = move |disk: &RealDisk| {
             let opened = A::open_machine(disk, &store_settings);
-            opened.map_err(|advised| advised.map(|fault| fault.to_string()))
+            opened.map_err(|fault| Problem::of(&fault))
         };
         let backup = self.backup.clone().filter(|_| self.bootstraps());
         let backup = backup.map(|path| BackupFile { path, load: Backup::load::<A> });
         let compare_interval = self.compare_interval;
-        let settings = self.validate(address).map_err(HostError::from)?;
+        let settings = self.validate(address)?;
         let settings = Settings { newest_type: announced::<A>(), ..settings };
         let options = plain::Options {
             backup,
@@ -230,8 +230,7 @@ impl Builder {
         let settings = self.validate(address_of(&listener)?)?;
         let open = |disk: &RealDisk| open(disk).map_err(|error| error.to_string().into());
         let options = plain::Options::default();
-        let started = plain::start(settings, options, listener.into(), open, |_, _, _, _| Ok(()));
-        started.await.map_err(|advised| advised.error)
+        plain::start(settings, options, listener.into(), open, |_, _, _, _| Ok(())).await
     }
 
     fn validate(self, address: SocketAddr) -> Result<Settings, ConfigError> {

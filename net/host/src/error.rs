@@ -1,7 +1,7 @@
 //! Why a host fails to start or stops, and why a call fails.
 
 use crate::config::ConfigError;
-use holdfast_consensus::fault::{LogFault, Refusal, StopReason};
+use holdfast_consensus::fault::{HasRemedy, LogFault, Problem, Refusal, Remedy, StopReason};
 use holdfast_durable::CodecError;
 use holdfast_log::HomeError;
 use std::io;
@@ -27,7 +27,10 @@ pub enum HostError {
     Directory(#[from] HomeError),
     /// The state machine cannot be opened.
     #[error("the state machine cannot be opened: {0}")]
-    Machine(String),
+    Machine(Problem),
+    /// The backup to start from cannot be used.
+    #[error("restore_from: {0}")]
+    Backup(Problem),
     /// The replica stopped itself, or never started.
     #[error("{0}")]
     Stopped(StopReason),
@@ -43,6 +46,22 @@ pub enum HostError {
     /// A thread of the host panicked.
     #[error("a thread of the host panicked; standard error has the message")]
     Panicked,
+}
+
+impl HasRemedy for HostError {
+    fn remedy(&self) -> Option<Remedy> {
+        match self {
+            Self::Directory(error) => error.remedy(),
+            Self::Machine(problem) | Self::Backup(problem) => problem.remedy(),
+            Self::Stopped(reason) => reason.remedy(),
+            Self::Log(fault) => fault.remedy(),
+            Self::Config(_)
+            | Self::Disk { .. }
+            | Self::Random(_)
+            | Self::Thread(_)
+            | Self::Panicked => None,
+        }
+    }
 }
 
 /// Why a command or a read has no result.

@@ -2,6 +2,7 @@
 //! of a metric after its `HELP` and `TYPE` lines.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 
 /// Name, type and help text of every metric, in output order.
 #[doc(hidden)]
@@ -123,33 +124,57 @@ pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("grpc_server_handling_seconds", "histogram", "Latency of unary calls of etcd's API, by `grpc_service`, `grpc_method` and `grpc_type`"),
 ];
 
-/// The name of the metric that a sample line belongs to.
-fn family(sample: &str) -> &str {
-    let name = sample.split(['{', ' ']).next().unwrap_or_default();
-    let parts = ["_bucket", "_sum", "_count"].iter().find_map(|part| name.strip_suffix(part));
-    let histogram =
-        |name: &&str| FAMILIES.iter().any(|(n, kind, _)| n == name && *kind == "histogram");
-    parts.filter(histogram).unwrap_or(name)
+/// The names and values of a sample's labels.
+pub type Labels<'a> = [(&'a str, &'a str)];
+
+/// The samples of one scrape. They display as Prometheus text, in which unknown metrics come last, without a type.
+///
+/// The crate `prometheus-client` would respell the `le` label of the released histograms, which changes their series,
+/// and would add seven packages to the host.
+#[derive(Debug, Default)]
+pub struct Samples {
+    /// The lines of each metric.
+    metrics: BTreeMap<&'static str, String>,
 }
 
-/// Groups sample lines by metric and adds the `HELP` and `TYPE` lines. Samples of unknown metrics come last, without
-/// those lines.
-#[must_use]
-pub fn expose(samples: &str) -> String {
-    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for sample in samples.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        groups.entry(family(sample)).or_default().push(sample);
+impl Samples {
+    /// Adds a sample of a counter or a gauge.
+    pub fn add(&mut self, name: &'static str, labels: &Labels<'_>, value: impl Display) {
+        self.add_part(name, "", labels, value);
     }
-    let mut out = String::with_capacity(samples.len() * 2);
-    let mut show = |lines: Vec<&str>| lines.iter().for_each(|line| out.extend([line, "\n"]));
-    for &(name, kind, help) in FAMILIES {
-        if let Some(samples) = groups.remove(name) {
-            show(vec![&format!("# HELP {name} {help}"), &format!("# TYPE {name} {kind}")]);
-            show(samples);
+
+    /// Adds a sample whose name has a suffix, as those of a histogram do.
+    pub(crate) fn add_part(
+        &mut self,
+        name: &'static str,
+        suffix: &str,
+        labels: &Labels<'_>,
+        value: impl Display,
+    ) {
+        let escaped =
+            |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+        let pairs = labels.iter().map(|(label, text)| format!("{label}=\"{}\"", escaped(text)));
+        let pairs = Vec::from_iter(pairs).join(",");
+        let labels = if pairs.is_empty() { pairs } else { format!("{{{pairs}}}") };
+        *self.metrics.entry(name).or_default() += &format!("{name}{suffix}{labels} {value}\n");
+    }
+
+    /// Keeps the metrics whose name passes this test.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.metrics.retain(|name, _| keeps(name));
+    }
+}
+
+impl Display for Samples {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, kind, help) in FAMILIES {
+            if let Some(lines) = self.metrics.get(name) {
+                write!(f, "# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}")?;
+            }
         }
+        let mut unknown = self.metrics.iter().filter(|(name, _)| !is_known(name));
+        unknown.try_for_each(|(_, lines)| f.write_str(lines))
     }
-    groups.into_values().for_each(show);
-    out
 }
 
 /// True if this metric has a type and a help text.
@@ -164,16 +189,19 @@ mod tests {
 
     #[test]
     fn samples_are_grouped_after_their_type_line() {
-        let text = expose(
-            "holdfast_job_seconds_bucket{job=\"a\",le=\"+Inf\"} 1\nholdfast_held 0\nholdfast_job_seconds_sum{job=\"a\"} 2\nx_total 3\n",
-        );
+        let mut samples = Samples::default();
+        samples.add("a_total", &[("peer", "a\"b\\c\n")], 3);
+        samples.add_part("holdfast_job_seconds", "_bucket", &[("job", "a"), ("le", "+Inf")], 1);
+        samples.add("holdfast_held", &[], 0);
+        samples.add_part("holdfast_job_seconds", "_sum", &[("job", "a")], 2);
+        let text = samples.to_string();
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[1], "# TYPE holdfast_held gauge");
         assert_eq!(lines[2], "holdfast_held 0");
         assert_eq!(lines[4], "# TYPE holdfast_job_seconds histogram");
         assert!(lines[5].starts_with("holdfast_job_seconds_bucket"));
         assert!(lines[6].starts_with("holdfast_job_seconds_sum"));
-        assert_eq!(lines[7], "x_total 3", "unknown metrics come last");
+        assert_eq!(lines[7], r#"a_total{peer="a\"b\\c\n"} 3"#, "unknown metrics come last");
         assert!(is_known("holdfast_held") && !is_known("x_total"));
     }
 

@@ -117,7 +117,7 @@ impl<M: StateMachine> Host<M> {
         if status.is_ending() {
             self.stopped().await?;
         }
-        Err(Arc::new(HostError::Stopped(StopReason::NeedsOperator(why))))
+        Err(Arc::new(HostError::Stopped(StopReason::NeedsOperator(why.into()))))
     }
 
     /// Appends a command, here or through the leader, and waits up to three seconds until it is applied here.
@@ -163,7 +163,7 @@ impl<M: StateMachine> Host<M> {
     ) -> MembershipOutcome {
         let (outcome, detail) = self.core.change_members(request, within).await;
         if let Some(detail) = detail {
-            tracing::warn!("a membership request is waiting: {}", self.core.explain(detail));
+            tracing::warn!("a membership request is waiting: {detail}");
         }
         outcome
     }

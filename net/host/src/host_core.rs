@@ -2,6 +2,7 @@
 
 use crate::clock;
 use crate::config::Timing;
+use crate::copies::CopiedGroups;
 use crate::error::HostError;
 use crate::grace::UpgradeGrace;
 use crate::groups::Groups;
@@ -13,17 +14,16 @@ use crate::peer::{PeerAddress, Peers};
 use crate::question::Questions;
 use crate::registry::Registry;
 use crate::tls::Security;
-use crate::wording::{Advice, FrontEnd};
+use crate::wording::FrontEnd;
 use holdfast_consensus::duty::membership::PendingRequests;
+use holdfast_consensus::fault::HasRemedy;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::quorum::reached;
 use holdfast_consensus::replica::{Lag, ReplicaConfig, SnapshotPolicy};
-use holdfast_consensus::{MemberId, Membership};
-use holdfast_durable::internal::{Advice as Remedy, Advised};
+use holdfast_consensus::{LogId, MemberId, Membership};
 use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -129,12 +129,11 @@ pub(crate) fn home_options(name: &str, segment_bytes: u64) -> io::Result<HomeOpt
 /// The build and the newest entry type of each member.
 pub(crate) type Builds = BTreeMap<MemberId, (String, u16)>;
 
-/// Adds the remedy to the reason for fencing a member.
-pub(crate) fn with_remedy(why: &str, settings: &Settings) -> String {
+/// Completes the reason for fencing a member that was rolled back.
+pub(crate) fn rollback_reason(evidence: &str) -> String {
     format!(
-        "{why}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on the \
-         latest state of its directory. If that is not available, {}",
-        settings.front_end.advise(Advice::ReplaceThisMember)
+        "{evidence}. The directory is an older copy, or its disk lost synced writes. Stop this node and start it on \
+         the latest state of its directory. If that is not available, replace this member"
     )
 }
 
@@ -154,12 +153,13 @@ pub struct HostCore {
     pub(crate) pending: Mutex<PendingRequests>,
     /// Includes the builds that an earlier process stored.
     pub(crate) builds: Mutex<Builds>,
+    pub(crate) copied_groups: CopiedGroups,
+    /// Set by the rollback check of group 0.
+    pub(crate) vote_floor: OnceLock<LogId>,
     pub(crate) questions: Questions,
     pub(crate) upgrade_grace: UpgradeGrace,
     /// True until the comparison that follows a start has ended, or has turned out to be needless.
     pub(crate) is_checking_state: AtomicBool,
-    /// The remedy of the error with which this host ends.
-    remedy: OnceLock<Remedy>,
     /// Random for each start, so that request ids are unique across members and restarts.
     request_prefix: u64,
     requests: AtomicU64,
@@ -171,6 +171,7 @@ impl HostCore {
         peers: Peers,
         primary: Handle,
         builds: Builds,
+        copied_groups: CopiedGroups,
     ) -> Result<Self, HostError> {
         peers.set_front_end(settings.front_end);
         Ok(Self {
@@ -182,32 +183,19 @@ impl HostCore {
             registry: OnceLock::new(),
             pending: Mutex::default(),
             builds: Mutex::new(builds),
+            copied_groups,
+            vote_floor: OnceLock::new(),
             questions: Questions::default(),
             upgrade_grace: UpgradeGrace::default(),
             is_checking_state: AtomicBool::new(false),
-            remedy: OnceLock::new(),
             request_prefix: clock::random_u64().map_err(HostError::Random)?,
             requests: AtomicU64::new(0),
         })
     }
 
-    /// Formats a message of the consensus core or the log. See [`FrontEnd::translate`].
-    pub(crate) fn explain(&self, message: impl Display) -> String {
-        self.settings.front_end.translate(&message.to_string())
-    }
-
-    /// Keeps the remedy of an error that ends this host, because [`HostError`] has no room for it.
-    pub(crate) fn fail(&self, Advised { error, advice }: Advised<HostError>) -> HostError {
-        if let Some(advice) = advice {
-            self.remedy.get_or_init(|| advice);
-        }
-        error
-    }
-
-    /// The remedy of the error with which this host has ended, if it is known.
-    #[must_use]
-    pub fn remedy(&self) -> Option<Remedy> {
-        self.remedy.get().copied()
+    /// Formats an error for this host's front end. See [`FrontEnd::explain`].
+    pub fn explain(&self, error: &impl HasRemedy) -> String {
+        self.settings.front_end.explain(error)
     }
 
     /// Why an application's state may not be the cluster's, so that it must not be served.

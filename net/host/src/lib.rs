@@ -27,6 +27,7 @@ mod app;
 mod builder;
 mod comparison;
 pub mod config;
+mod copies;
 mod critical;
 mod error;
 pub mod exposition;
@@ -82,7 +83,6 @@ pub mod internal {
     pub use crate::admin::{Admin, AdminError, Operation};
     pub use crate::builder::address_of;
     pub use crate::critical::spawn_critical;
-    pub use crate::gauges::gauge;
     pub use crate::groups::Groups;
     pub use crate::handle::membership::describe;
     pub use crate::handle::milestones::StageTimes;
@@ -99,5 +99,5 @@ pub mod internal {
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
     pub use crate::startup::{Running, Startup};
     pub use crate::transfer::TransferPlan;
-    pub use crate::wording::{FrontEnd, advises_replacement};
+    pub use crate::wording::FrontEnd;
 }

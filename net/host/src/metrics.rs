@@ -6,9 +6,9 @@ pub(crate) mod labels;
 #[doc(hidden)]
 pub use etcd::Rpc;
 
+use crate::exposition::{Labels, Samples};
 use holdfast_log::disk::Watch;
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -39,28 +39,20 @@ impl Histogram {
         self.sum.fetch_add(micros, Ordering::Relaxed);
     }
 
-    fn render(&self, name: &str, label: &str, out: &mut String) {
+    fn sample(&self, name: &'static str, labels: &Labels<'_>, out: &mut Samples) {
         let mut total = 0;
         for (bucket, bound) in self.buckets.iter().zip(BOUNDS.iter().map(Some).chain([None])) {
             total += bucket.load(Ordering::Relaxed);
             let le = bound.map_or("+Inf".to_owned(), |b| seconds(*b));
-            line(out, &format!("{name}_bucket{{{label}le=\"{le}\"}}"), total);
+            out.add_part(name, "_bucket", &[labels, &[("le", &le)]].concat(), total);
         }
-        let labels = label.trim_end_matches(',');
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-        let sum = seconds(self.sum.load(Ordering::Relaxed));
-        line(out, &format!("{name}_sum{labels}"), sum);
-        line(out, &format!("{name}_count{labels}"), total);
+        out.add_part(name, "_sum", labels, seconds(self.sum.load(Ordering::Relaxed)));
+        out.add_part(name, "_count", labels, total);
     }
 }
 
 fn seconds(micros: u64) -> String {
     format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
-}
-
-fn line(out: &mut String, name: &str, value: impl std::fmt::Display) {
-    // Writing to a string cannot fail.
-    if writeln!(out, "{name} {value}").is_err() {}
 }
 
 /// The subdirectories whose syncs are measured separately. All other paths count as `data`.
@@ -185,17 +177,16 @@ impl Metrics {
         *events.entry((group, kind)).or_default() += 1;
     }
 
-    /// The event counters of an additional group, as Prometheus text.
+    /// Adds the event counters of an additional group.
     #[doc(hidden)]
-    pub fn render_group(&self, group: u64, name: &str) -> String {
+    pub fn sample_group(&self, group: u64, name: &str, out: &mut Samples) {
         let events = self.group_events.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut out = String::new();
+        let number = group.to_string();
         for kind in labels::EventKind::LABELS {
-            let labels = format!("group=\"{group}\",group_name=\"{name}\",kind=\"{kind}\"");
+            let labels = [("group", number.as_str()), ("group_name", name), ("kind", kind)];
             let count = events.get(&(group, *kind)).copied().unwrap_or(0);
-            line(&mut out, &format!("holdfast_group_events_total{{{labels}}}"), count);
+            out.add("holdfast_group_events_total", &labels, count);
         }
-        out
     }
 
     /// Counts a write whose response was served from the store, if it is a retry.
@@ -227,7 +218,13 @@ impl Metrics {
     /// Everything counted so far, as Prometheus text.
     #[must_use]
     pub fn render(&self) -> String {
-        let mut out = String::new();
+        self.samples().to_string()
+    }
+
+    /// Everything counted so far.
+    #[must_use]
+    pub fn samples(&self) -> Samples {
+        let mut out = Samples::default();
         let plain: [(&str, &AtomicU64); 18] = [
             ("holdfast_deduplicated_proposals_total", &self.duplicates),
             ("holdfast_undecodable_entries_total", &self.undecodable),
@@ -249,31 +246,30 @@ impl Metrics {
             ("holdfast_state_disputed", &self.disputed),
         ];
         for (name, value) in plain {
-            line(&mut out, name, value.load(Ordering::Relaxed));
+            out.add(name, &[], value.load(Ordering::Relaxed));
         }
-        line(&mut out, "holdfast_log_lines_lost_total", LOST_LOG_LINES.load(Ordering::Relaxed));
+        out.add("holdfast_log_lines_lost_total", &[], LOST_LOG_LINES.load(Ordering::Relaxed));
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         for series in labels::series() {
             counted.entry(series).or_default();
         }
         for ((name, label, value), count) in counted.iter() {
-            line(&mut out, &format!("{name}{{{label}=\"{value}\"}}"), count);
+            out.add(name, &[(label, value)], count);
         }
         drop(counted);
-        self.calls.render("holdfast_call_seconds", "", &mut out);
+        self.calls.sample("holdfast_call_seconds", &[], &mut out);
         let Parts { queue, append, replicate, apply } = &self.writes;
         let parts =
             [("queue", queue), ("append", append), ("replicate", replicate), ("apply", apply)];
         for (part, histogram) in parts {
-            histogram.render("holdfast_write_seconds", &format!("part=\"{part}\","), &mut out);
+            histogram.sample("holdfast_write_seconds", &[("part", part)], &mut out);
         }
         for (folder, histogram) in FOLDERS.iter().zip(&self.syncs) {
-            histogram.render("holdfast_fsync_seconds", &format!("of=\"{folder}\","), &mut out);
+            histogram.sample("holdfast_fsync_seconds", &[("of", folder)], &mut out);
         }
         let jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         for (kind, histogram) in jobs.iter() {
-            let label = format!("job=\"{kind}\",");
-            histogram.render("holdfast_job_seconds", &label, &mut out);
+            histogram.sample("holdfast_job_seconds", &[("job", kind)], &mut out);
         }
         out
     }
@@ -344,7 +340,6 @@ mod tests {
         ] {
             assert!(text.lines().any(|line| line == wanted), "{wanted} not in\n{text}");
         }
-        let text = crate::exposition::expose(&text);
         let mut known = std::collections::BTreeSet::new();
         for line in text.lines() {
             match line.strip_prefix("# TYPE ").and_then(|rest| rest.split(' ').next()) {

@@ -9,9 +9,9 @@ use crate::peer::Listener;
 use crate::restore::{BackupFile, HostDirectory};
 use crate::runner::{OnDivergence, RealLog};
 use crate::startup::Startup;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{LogId, Micros};
-use holdfast_durable::internal::{Advice, Advised};
 use holdfast_log::startup::{Directory, open_replica};
 use holdfast_log::{IdentityState, RealDisk};
 use std::sync::Arc;
@@ -20,12 +20,8 @@ use tokio::sync::oneshot;
 /// A quarter of a node's cache of entries, because the memory belongs to the embedder. Older entries are read from the log.
 const CACHE_BYTES: usize = 4 << 20;
 
-type Prepare<M> = fn(
-    &Arc<HostCore>,
-    &<M as StateMachine>::View,
-    &RealLog,
-    &RealDisk,
-) -> Result<(), Advised<String>>;
+type Prepare<M> =
+    fn(&Arc<HostCore>, &<M as StateMachine>::View, &RealLog, &RealDisk) -> Result<(), Problem>;
 
 /// What an application adds to the settings of its host.
 #[derive(Default)]
@@ -52,33 +48,32 @@ pub(crate) async fn start<M: StateMachine>(
     settings: Settings,
     mut application: Options,
     listener: Listener,
-    open: impl FnOnce(&RealDisk) -> Result<M, Advised<String>> + Send + 'static,
+    open: impl FnOnce(&RealDisk) -> Result<M, Problem> + Send + 'static,
     prepare: Prepare<M>,
-) -> Result<Host<M>, Advised<HostError>> {
+) -> Result<Host<M>, HostError> {
     let startup = Startup::new(settings)?;
     let (host, (send_view, view)) = (Arc::clone(&startup.host), oneshot::channel());
     let admin = Admin::install(&host);
     let running = startup.spawn(async move |mut startup| {
         let options = startup.host.settings.home().map_err(HostError::Random)?;
         let host = Arc::clone(&startup.host);
-        let unopened = |error: Advised<String>| host.fail(error.map(HostError::Machine));
         let (mut home, machine) = HostDirectory::open(&startup.disk, &options, |identity| {
-            let machine = open(&startup.disk).map_err(unopened)?;
+            let machine = open(&startup.disk).map_err(HostError::Machine)?;
             // Invariant: a new member starts from the empty state, like every other replica of its cluster.
             if identity.state == IdentityState::Empty && machine.applied().last != LogId::default() {
                 return Err(HostError::Machine(
                     "it has applied entries, but the directory has no log for them; restore the whole directory, or \
                      start a new member in another one"
-                        .to_owned(),
+                        .into(),
                 ));
             }
             Ok(machine)
         })?;
         if let Some(file) = application.backup.take().filter(|_| !home.is_formed()) {
-            let backup = file.read().map_err(|error| host.fail(error))?;
+            let backup = file.read()?;
             startup.backup = Some(home.backup.insert(backup).label.clone());
         }
-        prepare(&startup.host, &machine.view(), home.home.log(), &startup.disk).map_err(unopened)?;
+        prepare(&startup.host, &machine.view(), home.home.log(), &startup.disk).map_err(HostError::Machine)?;
         if send_view.send(machine.view()).is_err() {
             // The caller has cancelled the start.
             return Ok(());
@@ -96,10 +91,7 @@ pub(crate) async fn start<M: StateMachine>(
     drop(cancelled);
     match view {
         Ok(view) => Ok(Host::new(host, admin, view, running)),
-        Err(_) => {
-            let error = running.join().await.err().unwrap_or(HostError::Panicked);
-            Err(Advised { error, advice: host.remedy() })
-        }
+        Err(_) => Err(running.join().await.err().unwrap_or(HostError::Panicked)),
     }
 }
 
@@ -124,11 +116,6 @@ async fn run<M: StateMachine>(
     }
     let seed = clock::random_u64().map_err(HostError::Random)?;
     let replica = open_replica(config, seed, &mut log, &mut machine, clock::now());
-    let host = Arc::clone(&startup.host);
     let stopped = startup.run(replica.map_err(HostError::Stopped)?, log, machine).await?;
-    let is_marked = on_divergence.is_some() && stopped.has_diverged();
-    stopped.close(&disk, on_divergence).map_err(|error| match is_marked {
-        true => host.fail(Advised { error, advice: Some(Advice::Replace) }),
-        false => error,
-    })
+    stopped.close(&disk, on_divergence)
 }

@@ -8,7 +8,7 @@ use holdfast_consensus::fault::StopReason;
 pub use holdfast_consensus::rivals::Source;
 use holdfast_consensus::rivals::{is_restored, is_sole_voter};
 use holdfast_log::layout::{RESTORED, SOURCE};
-use holdfast_log::{Disk, DiskFile, RealDisk, whole};
+use holdfast_log::{Disk, DiskFile, RealDisk, disk::atomic_file};
 use std::io;
 
 const BYTES_MAX: u64 = 64 << 10;
@@ -26,7 +26,7 @@ impl HostCore {
     pub(crate) async fn look_for_rivals(&self, disk: &RealDisk) -> Result<(), HostError> {
         let failed =
             |error: io::Error| HostError::Disk { dir: disk.root().display().to_string(), error };
-        let read = |name| whole::read(disk, name, BYTES_MAX).map_err(failed);
+        let read = |name| atomic_file::read(disk, name, BYTES_MAX).map_err(failed);
         let (marker, me) = (read(RESTORED)?, self.peers.me());
         self.peers.rivals().is_lineage_unknown = self.settings.is_lineage_unknown;
         if let Some(text) = marker.as_ref().or(read(SOURCE)?.as_ref()) {
@@ -48,7 +48,7 @@ impl HostCore {
                  initial_members",
                 me.name,
                 self.rival_remedy()
-            ))));
+            ).into())));
         }
         disk.rename(RESTORED, SOURCE).and_then(|()| disk.sync_dir("")).map_err(failed)
     }

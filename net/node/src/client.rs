@@ -12,6 +12,7 @@ use holdfast_client::tls::{BadFile, Files, Tls};
 use holdfast_consensus::ClusterId;
 use holdfast_env::{self as env, Task, timeout};
 use holdfast_host::tls::Security;
+use holdfast_socket::tls::is_certificate_rejected;
 use holdfast_socket::transport::Transport;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -19,7 +20,7 @@ use hyper::header::AUTHORIZATION;
 use hyper::http::request;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -61,6 +62,14 @@ pub enum ClientError {
         /// The endpoint.
         endpoint: String,
         /// The underlying error.
+        why: String,
+    },
+    /// This client does not accept the endpoint's certificate: the request was not sent.
+    #[error("cannot reach {endpoint}: {why}")]
+    CertificateRejected {
+        /// The endpoint.
+        endpoint: String,
+        /// What is wrong with the certificate.
         why: String,
     },
     /// The connection broke or the request timed out: it may have taken effect.
@@ -140,7 +149,7 @@ impl Client {
     /// Connects. An `https://` endpoint uses the files of [`Files::from_environment`].
     ///
     /// # Errors
-    /// [`ClientError::Endpoint`] or [`ClientError::Unreachable`].
+    /// [`ClientError::Endpoint`], [`ClientError::Unreachable`] or [`ClientError::CertificateRejected`].
     pub async fn connect(endpoint: &str) -> Result<Self, ClientError> {
         HttpClient::default().connect(endpoint).await
     }
@@ -160,7 +169,14 @@ impl Client {
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
             .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
-            .map_err(|e| unreachable(describe_error(tls.as_ref(), &e)))?;
+            .map_err(|error| {
+                let why = describe_error(tls.as_ref(), &error);
+                if is_certificate_rejected(&error) {
+                    ClientError::CertificateRejected { endpoint: endpoint.to_owned(), why }
+                } else {
+                    unreachable(why)
+                }
+            })?;
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(e.to_string()))?;
         let used = tls.clone();
@@ -182,7 +198,7 @@ impl Client {
         })
     }
 
-    /// The node's cluster id, or `None` from an earlier release. Fails if the node cannot tell yet.
+    /// The node's cluster id, or `None` if the server reports none. Fails if the node cannot tell yet.
     #[doc(hidden)]
     pub async fn identify(&mut self) -> Result<Option<String>, ClientError> {
         let probe = self.probe(CONNECT_TIMEOUT).await?;
@@ -409,9 +425,15 @@ impl HttpClient {
 /// Escapes a path segment or query value.
 #[must_use]
 pub fn escape(text: &str) -> String {
+    escape_bytes(text.as_bytes())
+}
+
+/// Like [`escape`], for a key that may be binary.
+#[must_use]
+pub fn escape_bytes(bytes: &[u8]) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-    utf8_percent_encode(text, RESERVED).to_string()
+    percent_encode(bytes, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub fn admission(node: &Node) -> Admission {
             }
         }
         Condition::Starting
-        | Condition::Empty(_)
+        | Condition::Waiting(_)
         | Condition::Fenced(_)
         | Condition::Displaced(_)
         | Condition::Stopping

@@ -223,7 +223,7 @@ mod tests {
             not_ready: None,
             no_space: None,
             damaged: None,
-            held: None,
+            fenced: None,
         };
         change(&mut replica);
         Published::of(Phase::Running, Some(replica), true)
@@ -250,7 +250,7 @@ mod tests {
             (|_| {}, "n1 is the leader, but the request did not complete in time; try again"),
             (|r| r.commit = Index(7), "this node has yet to apply: 7"),
             (|r| r.no_space = Some("0 bytes".into()), "the disk is full: 0 bytes; free some space"),
-            (|r| r.held = Some("row P8".into()), "this member is fenced"),
+            (|r| r.fenced = Some("row P8".into()), "this member is fenced"),
             (|r| r.role = RoleKind::Leader, "this node is the leader, but the request did not"),
         ];
         for (change, expected) in cases {

@@ -17,13 +17,11 @@ use std::time::{Duration, UNIX_EPOCH};
 struct Json(AtomicBool);
 
 /// Selects JSON or plain text for [`say`].
-#[doc(hidden)]
 pub fn speak_json(json: bool) {
     process::global::<Json>().0.store(json, Ordering::Relaxed);
 }
 
 /// True if [`say`] writes JSON.
-#[doc(hidden)]
 pub fn speaks_json() -> bool {
     process::global::<Json>().0.load(Ordering::Relaxed)
 }
@@ -45,7 +43,6 @@ pub fn say(what: impl fmt::Display) {
 }
 
 /// Writes progress or a warning to standard error, without the program's name, which marks errors.
-#[doc(hidden)]
 pub fn note(what: impl fmt::Display) {
     write_line(&mut process::stderr(), what);
 }
@@ -67,7 +64,6 @@ pub(crate) fn timestamp() -> String {
 }
 
 /// A time since 1970 in RFC 3339, in UTC and whole seconds.
-#[doc(hidden)]
 #[must_use]
 pub fn format_time(since: Duration) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + since.min(LATEST)).to_string()

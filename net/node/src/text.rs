@@ -1,5 +1,6 @@
-//! Decodes text files and suggests corrections for typos.
+//! Reads text files and suggests corrections for typos.
 
+use holdfast_env::text::decode;
 use std::path::Path;
 
 /// Largest configuration or secret file.
@@ -11,8 +12,7 @@ pub(crate) const WHOLE_NUMBER: &str = "expected a whole number without a sign, a
 /// The minimum Jaro-Winkler similarity for a suggestion.
 const SIMILARITY_MIN: f64 = 0.75;
 
-/// The text of a file: UTF-8 with or without a byte order mark, or UTF-16 with one, as some editors on
-/// Windows save it.
+/// The text of a configuration or secret file.
 ///
 /// # Errors
 /// Why it cannot be read, with the remedy.
@@ -22,25 +22,9 @@ pub fn read_text(path: &Path) -> Result<String, String> {
     if bytes.len() as u64 > FILE_MAX {
         return Err(format!("{} is larger than 1 MiB; check the path", path.display()));
     }
+    let text = decode(&bytes).map_err(|why| format!("{} {why}", path.display()))?;
     // Concatenating files leaves their byte order marks at the start of a line.
-    decode(&bytes)
-        .map(|text| text.replace("\n\u{feff}", "\n"))
-        .ok_or_else(|| format!("{} is not UTF-8 text; save it as UTF-8", path.display()))
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark. The mark is removed.
-pub fn decode(bytes: &[u8]) -> Option<String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units).ok().filter(|_| odd.is_empty())
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => std::str::from_utf8(rest).ok().map(str::to_owned),
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => std::str::from_utf8(bytes).ok().map(str::to_owned),
-    }
+    Ok(text.replace("\n\u{feff}", "\n"))
 }
 
 /// Returns the entry of `known` that is most similar to `word`, if it is similar enough.
@@ -71,24 +55,6 @@ pub fn tidy(text: &str) -> (&str, bool) {
 mod tests {
     use super::*;
     use crate::config::KEYS;
-
-    #[test]
-    fn utf8_and_utf16_decode_to_the_same_text() {
-        let text = "name = 'n1'\r\n";
-        let wide =
-            |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
-        let cases = [
-            text.as_bytes().to_vec(),
-            [&b"\xef\xbb\xbf"[..], text.as_bytes()].concat(),
-            [&b"\xff\xfe"[..], &wide(u16::to_le_bytes)[..]].concat(),
-            [&b"\xfe\xff"[..], &wide(u16::to_be_bytes)[..]].concat(),
-        ];
-        for bytes in cases {
-            assert_eq!(decode(&bytes).as_deref(), Some(text), "{bytes:02x?}");
-        }
-        assert_eq!(decode(b"caf\xe9"), None, "a legacy code page is not guessed");
-        assert_eq!(decode(b"\xff\xfea"), None, "cut short");
-    }
 
     #[test]
     fn nearest_suggests_the_intended_key() {

@@ -151,7 +151,7 @@ pub(super) async fn identify_for_status(
 ) -> Result<Arc<Caller>, Error> {
     let may_be_outdated = |why: &Error| {
         why.code == "unauthorized"
-            && (names_a_user(presented) || why.message.starts_with(NO_ADMINISTRATOR))
+            && (names_a_user(presented) || why.details.contains_key(NO_ADMINISTRATOR))
             && !(node.has_caught_up() && matches!(admission(node), Admission::Serve))
     };
     match node.auth().identify_for_status(node, presented, from).await {

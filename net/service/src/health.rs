@@ -20,8 +20,6 @@ pub(crate) const METADATA: &str = "metadata";
 pub const STREAMS: &str = "streams";
 /// The name of every group that an embedding program opens.
 const CUSTOM: &str = "custom";
-/// The name of a group that only nodes of earlier releases report.
-const UNNAMED: &str = "additional";
 /// The role of a replica that does not run.
 pub(crate) const STOPPED: &str = "stopped";
 
@@ -52,7 +50,7 @@ pub struct Replica {
     /// True if it must neither vote nor acknowledge entries.
     #[serde(default)]
     pub fenced: bool,
-    /// Absent if it has none, or runs an earlier release.
+    /// Absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<Configuration>,
 }
@@ -199,7 +197,7 @@ fn replicas_of(group: u64, reports: &Reports) -> BTreeMap<&str, &Replica> {
 
 fn additional(group: u64, cluster: &ClusterStatus, reports: &Reports) -> GroupHealth {
     let reported = replicas_of(group, reports);
-    // A healthy member that omits the group runs an earlier release, or does not take part. Neither is a fault.
+    // A healthy member that omits the group does not take part in it, which is no fault.
     let silent = cluster.members.iter();
     let silent = silent.filter(|m| !m.healthy && !reported.contains_key(m.name.as_str()));
     let silent = silent.map(|member| {
@@ -213,8 +211,8 @@ fn additional(group: u64, cluster: &ClusterStatus, reports: &Reports) -> GroupHe
     // Followers name a dead leader until their election timeout.
     let leader = reported.values().filter(|r| r.term == term).find_map(|r| r.leader.clone());
     let leader = leader.filter(|it| replicas.iter().all(|r| r.node != *it || r.role == "leader"));
-    let name = reported.values().map(|r| r.name.as_str()).find(|name| !name.is_empty());
-    GroupHealth::new((group, name.unwrap_or(UNNAMED)), (leader, term), replicas)
+    let name = reported.values().next().map_or(CUSTOM, |replica| replica.name.as_str());
+    GroupHealth::new((group, name), (leader, term), replicas)
 }
 
 #[cfg(test)]

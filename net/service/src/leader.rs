@@ -102,7 +102,7 @@ impl Relay {
 fn leader(node: &Node) -> Option<String> {
     let published = node.published();
     let leader = published.replica.as_ref()?.leader.filter(|leader| *leader != node.member())?;
-    let met = node.peers().acquaintances().remove(&leader)?;
+    let met = node.peers().known_peers().remove(&leader)?;
     Some(met.hello.http).filter(|http| !http.is_empty())
 }
 

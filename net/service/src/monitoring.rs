@@ -9,7 +9,7 @@ use holdfast_consensus::event::RoleKind;
 use holdfast_controller::alarms::AlarmKind;
 use holdfast_fsm::View;
 use holdfast_host::AsHost;
-use holdfast_host::internal::gauge;
+use holdfast_host::exposition::Samples;
 use holdfast_host::tls::Expiry;
 use holdfast_node::node::{Node, Phase};
 use std::collections::BTreeMap;
@@ -53,15 +53,15 @@ impl Service {
     pub async fn exposition(&self) -> String {
         let node = &*self.node;
         let is_ready = self.readiness().await.is_ok();
-        let mut text = node.core().gauges(is_ready);
+        let mut out = node.core().samples(is_ready);
         let groups = health::local::replicas(node).await;
         for group in &groups {
-            text.push_str(&gauges_of_group(group));
-            text.push_str(&node.metrics().render_group(group.group, &group.name));
+            gauges_of_group(group, &mut out);
+            node.metrics().sample_group(group.group, &group.name, &mut out);
         }
-        text.push_str(&cluster_gauges(node, &groups));
-        text.push_str(&survey_gauges(&self.node).await);
-        text.push_str(&alarm_gauges(node));
+        cluster_gauges(node, &groups, &mut out);
+        survey_gauges(&self.node, &mut out).await;
+        alarm_gauges(node, &mut out);
         if let Some(usage) = node.view().and_then(View::disk_usage) {
             for (name, bytes) in [
                 ("holdfast_store_bytes", usage.file),
@@ -73,15 +73,15 @@ impl Service {
                 ("etcd_mvcc_db_total_size_in_use_in_bytes", usage.live),
                 ("etcd_server_quota_backend_bytes", usage.quota),
             ] {
-                gauge(&mut text, name, bytes);
+                out.add(name, &[], bytes);
             }
         }
-        gauge(&mut text, "holdfast_memory_budget_bytes", node.memory_budget);
+        out.add("holdfast_memory_budget_bytes", &[], node.memory_budget);
         let history = HistoryReport::of(node).unwrap_or_default();
-        gauge(&mut text, "holdfast_history_revision", history.revision);
-        gauge(&mut text, "holdfast_history_floor", history.floor);
-        gauge(&mut text, "holdfast_history_bytes", history.bytes);
-        gauge(&mut text, "holdfast_history_leases", history.leases);
+        out.add("holdfast_history_revision", &[], history.revision);
+        out.add("holdfast_history_floor", &[], history.floor);
+        out.add("holdfast_history_bytes", &[], history.bytes);
+        out.add("holdfast_history_leases", &[], history.leases);
         let report = node.report();
         for (name, value) in [
             ("holdfast_copies_live", report.live),
@@ -92,95 +92,92 @@ impl Service {
             ("holdfast_create_gate_open", usize::from(report.gate_open)),
             ("holdfast_watchers", node.history().map_or(0, |history| history.followers())),
         ] {
-            gauge(&mut text, name, value as u64);
+            out.add(name, &[], value);
         }
         for Expiry { what, until, .. } in node.security().iter().flat_map(|tls| tls.expiry()) {
-            let name = format!("holdfast_tls_expiry_timestamp_seconds{{of=\"{what}\"}}");
-            gauge(&mut text, &name, until);
+            out.add("holdfast_tls_expiry_timestamp_seconds", &[("of", what)], until);
         }
-        text.push_str(&node.metrics().render());
-        text.push_str(&process::metrics());
-        text.push_str(&etcd_metrics(node));
+        process::metrics(&mut out);
+        etcd_metrics(node, &mut out);
         if history.revision > 0 {
-            text.push_str(&node.metrics().render_rpcs());
+            node.metrics().sample_rpcs(&mut out);
         }
-        holdfast_host::exposition::expose(&text)
+        out.to_string()
     }
 }
 
 /// Stranded partitions and missing links have gauges of their own, because they concern another node.
-fn alarm_gauges(node: &Node) -> String {
-    let mut out = String::new();
+fn alarm_gauges(node: &Node, out: &mut Samples) {
     let alarms = node.alarms();
     for (kind, name) in AlarmKind::ALL {
         if !matches!(kind, AlarmKind::MissingLink | AlarmKind::Stranded | AlarmKind::Other) {
             let is_raised = alarms.iter().any(|alarm| alarm.kind == kind);
-            gauge(&mut out, &format!("holdfast_alarm{{kind=\"{name}\"}}"), is_raised.into());
+            out.add("holdfast_alarm", &[("kind", name)], u64::from(is_raised));
         }
     }
-    out
 }
 
 /// They are absent while they are unknown. The status says why.
-async fn survey_gauges(node: &Arc<Node>) -> String {
-    let mut out = String::new();
+async fn survey_gauges(node: &Arc<Node>, out: &mut Samples) {
     if node.has_caught_up()
         && let Ok(survey) = node.survey().await
     {
-        let labels = format!("{{cluster_id=\"{}\"}}", node.peers().me().cluster);
+        let cluster = node.peers().me().cluster.to_string();
         for (name, value) in [
-            ("holdfast_partitions_stranded", node.stranded(&survey).values().sum()),
+            ("holdfast_partitions_stranded", node.stranded(&survey).values().sum::<u64>()),
             ("holdfast_last_backup_timestamp_seconds", survey.exported_at),
         ] {
-            gauge(&mut out, &format!("{name}{labels}"), value);
+            out.add(name, &[("cluster_id", &cluster)], value);
         }
     }
-    out
 }
 
 /// The metrics that etcd's alerts read, apart from those of its API.
-fn etcd_metrics(node: &Node) -> String {
+fn etcd_metrics(node: &Node, out: &mut Samples) {
     let published = node.published();
     let replica = published.replica.as_ref();
     let mut peers = Vec::from_iter(replica.iter().flat_map(|it| it.membership.members()));
     peers.retain(|member| *member != node.member());
-    let mut out = node.metrics().render_etcd(&peers);
+    node.metrics().sample_etcd(&peers, out);
     let running = replica.filter(|_| published.phase == Phase::Running);
-    gauge(&mut out, "etcd_server_has_leader", running.is_some_and(|it| it.leader.is_some()).into());
-    let Some(replica) = replica else { return out };
+    out.add(
+        "etcd_server_has_leader",
+        &[],
+        u64::from(running.is_some_and(|it| it.leader.is_some())),
+    );
+    let Some(replica) = replica else { return };
     for (name, value) in [
         ("etcd_server_is_leader", u64::from(replica.role == RoleKind::Leader)),
         ("etcd_server_is_learner", replica.membership.learners.contains(&replica.member).into()),
         ("etcd_server_proposals_committed_total", replica.commit.0),
         ("etcd_server_proposals_applied_total", replica.applied.last.index.0),
     ] {
-        gauge(&mut out, name, value);
+        out.add(name, &[], value);
     }
-    out
 }
 
 /// The gauges of one additional group. A group that does not run here has only the first.
-fn gauges_of_group(replica: &Replica) -> String {
-    let mut out = String::new();
+fn gauges_of_group(replica: &Replica, out: &mut Samples) {
     let all = [
-        ("ready", u64::from(replica.ready)),
-        ("is_leader", u64::from(replica.role == RoleKind::Leader.as_str())),
-        ("term", replica.term),
-        ("commit_index", replica.commit),
-        ("last_applied_index", replica.applied),
+        ("holdfast_group_ready", u64::from(replica.ready)),
+        ("holdfast_group_is_leader", u64::from(replica.role == RoleKind::Leader.as_str())),
+        ("holdfast_group_term", replica.term),
+        ("holdfast_group_commit_index", replica.commit),
+        ("holdfast_group_last_applied_index", replica.applied),
     ];
     let shown = if replica.role == STOPPED { 1 } else { all.len() };
     for (name, value) in all.into_iter().take(shown) {
-        gauge(&mut out, &format!("holdfast_group_{name}{{group=\"{}\"}}", replica.group), value);
+        out.add(name, &[("group", &replica.group.to_string())], value);
     }
-    out
 }
 
 /// The gauges that alerts aggregate across the nodes of one cluster, so each has the label `cluster_id`.
-fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
-    let (mut out, published, me) = (String::new(), node.published(), node.peers().me());
-    let Some(status) = published.replica.as_ref().filter(|_| me.cluster.0 != 0) else { return out };
-    let cluster = format!("cluster_id=\"{}\"", me.cluster);
+fn cluster_gauges(node: &Node, groups: &[Replica], out: &mut Samples) {
+    let published = node.published();
+    let me = node.peers().me();
+    let Some(status) = published.replica.as_ref().filter(|_| me.cluster.0 != 0) else { return };
+    let cluster_id = me.cluster.to_string();
+    let cluster = ("cluster_id", cluster_id.as_str());
     let running = published.phase == Phase::Running;
     let healthy = published.not_ready().or_else(|| published.disk_full()).is_none();
     let metadata = [running, healthy, running && status.leader.is_some()];
@@ -189,11 +186,14 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
     });
     let all = [(0, METADATA, status.hard.term.0, metadata)].into_iter().chain(others);
     for (group, name, term, flags) in all {
-        let labels = format!("{{{cluster},group=\"{group}\",group_name=\"{name}\"}}");
-        for (metric, value) in ["running", "healthy", "has_leader"].into_iter().zip(flags) {
-            gauge(&mut out, &format!("holdfast_raft_{metric}{labels}"), u64::from(value));
+        let number = group.to_string();
+        let labels = [cluster, ("group", &number), ("group_name", name)];
+        let metrics =
+            ["holdfast_raft_running", "holdfast_raft_healthy", "holdfast_raft_has_leader"];
+        for (metric, value) in metrics.into_iter().zip(flags) {
+            out.add(metric, &labels, u64::from(value));
         }
-        gauge(&mut out, &format!("holdfast_raft_term{labels}"), term);
+        out.add("holdfast_raft_term", &labels, term);
     }
     let types = node.entry_types();
     let outdated = Some(types.held_back_by).filter(|_| status.role == RoleKind::Leader);
@@ -204,12 +204,12 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
     }
     let unlinked = node.unlinked();
     for (name, up) in members {
-        let labels = format!("{{{cluster},member=\"{name}\"}}");
+        let labels = [cluster, ("member", &name)];
         let below = outdated.as_ref().is_some_and(|all| all.contains(&name));
-        gauge(&mut out, &format!("holdfast_member_up{labels}"), u64::from(up));
+        out.add("holdfast_member_up", &labels, u64::from(up));
         let is_linked = unlinked.iter().all(|member| member.name != name);
-        gauge(&mut out, &format!("holdfast_member_linked{labels}"), u64::from(up && is_linked));
-        gauge(&mut out, &format!("holdfast_member_below_floor{labels}"), u64::from(below));
+        out.add("holdfast_member_linked", &labels, u64::from(up && is_linked));
+        out.add("holdfast_member_below_floor", &labels, u64::from(below));
     }
     // A hung member keeps its connections, so only the leader notices it.
     let leading =
@@ -221,8 +221,10 @@ fn cluster_gauges(node: &Node, groups: &[Replica]) -> String {
         *longest = micros.max(*longest);
     }
     for (name, micros) in silent {
-        let series = format!("holdfast_member_silent_seconds{{{cluster},member=\"{name}\"}}");
-        gauge(&mut out, &series, micros / 1_000_000);
+        out.add(
+            "holdfast_member_silent_seconds",
+            &[cluster, ("member", &name)],
+            micros / 1_000_000,
+        );
     }
-    out
 }

@@ -8,7 +8,7 @@ use holdfast_controller::Proposal;
 use holdfast_controller::moves::{self, LOST_AFTER};
 use holdfast_controller::records::PartitionGoals;
 use holdfast_env as env;
-use holdfast_fsm::command::{SetTarget, kind};
+use holdfast_fsm::command::SetTarget;
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, rules};
 use holdfast_host::clock;
@@ -192,51 +192,42 @@ async fn start_move(
         );
         return Err(Error::conflict(why));
     }
-    // In one step, the target continues from a copy that it has kept instead of creating an empty one.
     let is_missing = !has_records && live.contains(&row.owner);
-    let at_once =
-        is_missing || lost && store::require_supported(node, &kind::REASSIGN.to_le_bytes()).is_ok();
-    let is_replaced = |target: &Owner| is_missing || at_once && target.node == to;
-    let incarnation = match row.target.as_ref().filter(|it| !is_replaced(&it.owner)) {
-        Some(target) if target.owner.node == to => target.stamp.incarnation,
-        Some(target) => {
-            let other = &target.owner.node;
-            let advice = match has_records || !live.contains(&target.owner) {
-                true => format!("`holdfast partition abort {of}` ends that"),
-                false => format!(
-                    "it may have the last copy. If the owner's is permanently lost, `holdfast partition move {of} --to \
-                     {other} --lost` keeps the records that have arrived"
-                ),
-            };
-            return Err(Error::conflict(format!("{of} moves to {other} already; {advice}")));
+    let is_replaced = |target: &Owner| is_missing || lost && target.node == to;
+    if let Some(target) = row.target.as_ref().filter(|it| !is_replaced(&it.owner)) {
+        let other = &target.owner.node;
+        if other == to {
+            return Ok(true);
         }
-        None => {
-            let members = &replica.membership;
-            let Some(target) = live.into_iter().find(|owner| owner.node == to) else {
-                return Err(match members.voters.iter().any(|v| members.name_of(*v) == to) {
-                    true => Error::unavailable(format!("{to} does not answer now")),
-                    false => Error::conflict(format!("{to} is not a voter")),
-                });
-            };
-            let (of, placed) = (moves::partition_ref(row), row.stamp.incarnation);
-            let to = SetTarget { of, placed, target };
-            let pass = start_pass(&service.node, members, &to.target.node).await?;
-            if at_once {
-                service.check(cx, &Command::SetTarget(to.clone()))?;
-                return service.continue_lost(cx, row, &to.target.node).await.map(|()| true);
-            }
-            let command = Command::SetTarget(to);
-            let audit = service.admit(cx, &command)?;
-            let proposal = Proposal::Command(command);
-            let result = store::propose_in(node, &pass, &proposal, cx.timeout_ms()).await;
-            audit.finish_command(&result);
-            move_number(result?.1)?
-        }
-    };
-    if lost {
-        moved(service, cx, &moves::complete(row, incarnation, 0, true)).await?;
+        let advice = if has_records || !live.contains(&target.owner) {
+            format!("`holdfast partition abort {of}` ends that")
+        } else {
+            format!(
+                "it may have the last copy. If the owner's is permanently lost, `holdfast partition move {of} --to \
+                 {other} --lost` keeps the records that have arrived"
+            )
+        };
+        return Err(Error::conflict(format!("{of} moves to {other} already; {advice}")));
     }
-    Ok(true)
+    let members = &replica.membership;
+    let Some(target) = live.into_iter().find(|owner| owner.node == to) else {
+        if members.voters.iter().any(|voter| members.name_of(*voter) == to) {
+            return Err(Error::unavailable(format!("{to} does not answer now")));
+        }
+        return Err(Error::conflict(format!("{to} is not a voter")));
+    };
+    let pass = start_pass(&service.node, members, to).await?;
+    let placed = row.stamp.incarnation;
+    let command = Command::SetTarget(SetTarget { of: moves::partition_ref(row), placed, target });
+    if lost {
+        // In one step, the target continues from a copy that it has kept instead of creating an empty one.
+        service.check(cx, &command)?;
+        return service.continue_lost(cx, row, to).await.map(|()| true);
+    }
+    let audit = service.admit(cx, &command)?;
+    let result = store::propose_in(node, &pass, &Proposal::Command(command), cx.timeout_ms()).await;
+    audit.finish_command(&result);
+    move_number(result?.1).map(|_| true)
 }
 
 /// Starts a pass that gives a partition to the node `name`, unless that is draining.

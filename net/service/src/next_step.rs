@@ -89,7 +89,7 @@ impl Service {
 fn facts_of(node: &Node, report: &ClusterReport) -> Facts {
     let membership = node.published().replica.as_ref().map(|replica| replica.membership.clone());
     let membership = membership.unwrap_or_default();
-    let mut peers = node.peers().acquaintances();
+    let mut peers = node.peers().known_peers();
     peers.retain(|_, peer| peer.connections > 0);
     let conditions =
         membership.names.keys().map(|id| (*id, condition(report, *id, peers.contains_key(id))));

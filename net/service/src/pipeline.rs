@@ -48,7 +48,8 @@ struct Open {
 
 impl Open {
     fn of(request: &Request) -> Self {
-        let method = if matches!(request.ask, RequestBody::Write(_)) { "write" } else { "read" };
+        let method =
+            if matches!(request.request, RequestBody::Write(_)) { "write" } else { "read" };
         Self { id: request.id, span: traces::start_binary_span(method) }
     }
 
@@ -138,7 +139,7 @@ impl Pipeline {
     pub async fn submit(&self, arrived: Micros, requests: Vec<Request>) {
         let (service, node) = (&self.service, &*self.service.node);
         let is_local =
-            |request: &Request| matches!(request.ask, RequestBody::Read(Consistency::Local, _));
+            |request: &Request| matches!(request.request, RequestBody::Read(Consistency::Local, _));
         let wanted = if requests.iter().all(is_local) { Need::LocalRead } else { Need::Recent };
         let fresh = freshness::for_pipeline(node, wanted).await;
         let met = if fresh.is_ok() { wanted } else { Need::LocalRead };
@@ -153,9 +154,9 @@ impl Pipeline {
         *lock(&self.context) = Some(cx.clone());
         let mut admitted = Admitted::default();
         for request in requests {
-            let (open, Request { within_ms, ask, .. }) = (Open::of(&request), request);
+            let (open, Request { within_ms, request: body, .. }) = (Open::of(&request), request);
             let within = store::timeout(node, (within_ms > 0).then_some(within_ms.into()));
-            let write = match ask {
+            let write = match body {
                 RequestBody::Write(given) => {
                     fresh.clone().and_then(|()| self.admit_write(&cx, &given))
                 }

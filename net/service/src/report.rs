@@ -31,6 +31,9 @@ pub struct MemberStatus {
     pub healthy: bool,
     /// Why it is not healthy.
     pub reason: Option<String>,
+    /// True if it was not asked, because the reporting node does not accept its certificate. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub certificate_rejected: bool,
     /// Corrupt log entries that are being fetched from other members; null if there are none.
     #[serde(default)]
     pub damaged: Option<DamageView>,

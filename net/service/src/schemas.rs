@@ -6,10 +6,9 @@ use super::{Consistency, Context, Read, Service, page_size};
 use crate::schema::{self, require_usable, valid_json};
 use bytes::Bytes;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
-use holdfast_fsm::command::kind;
+use holdfast_fsm::rules;
 use holdfast_fsm::topics::{AddSchema, TopicAnswer, TopicCommand};
 use holdfast_fsm::view::{Schema, WholeTopic};
-use holdfast_fsm::{View, rules};
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::error::{Error, Kind};
@@ -106,12 +105,8 @@ impl Service {
                 incarnation,
                 document: document.clone(),
             });
-            // Naming the latest version keeps concurrent requests from adding a schema twice. It needs a newer entry
-            // type, whose first use would prevent a downgrade.
-            let is_used =
-                |view: &View| view.newest_type().is_ok_and(|it| it >= kind::CHECKED_TOPIC);
-            let is_checked = is_conditional || self.node.view().is_some_and(is_used);
-            let checked = Vec::from_iter(is_checked.then(|| checks::state(topic)));
+            // Naming the latest version keeps concurrent requests from adding a schema twice.
+            let checked = vec![checks::state(topic)];
             CheckedCommand { checked, ..TopicOperation::Topic(add).into() }
         };
         match self.write_topic(cx, &write, require_usable(&self.node, &document), command).await? {

@@ -12,6 +12,7 @@ use holdfast_env as env;
 use holdfast_fsm::DiskUsage;
 use holdfast_fsm::mvcc::Head;
 use holdfast_node::auth::grants::{Access, Subject};
+use holdfast_node::client::ClientError;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::node::Phase;
@@ -93,7 +94,6 @@ impl AlarmReport {
         }
     }
 
-    /// An earlier release reports no kinds.
     pub(super) fn list(&self) -> Vec<Alarm> {
         let alarm = |(position, line): (usize, &String)| {
             let (node, text) = line.split_once(": ").unwrap_or(("", line));
@@ -278,8 +278,9 @@ fn local(node: &Node) -> LocalStatus {
             digest: replica.map(|r| format!("{:032x}", r.applied.digest)),
             healthy: reason.is_none(),
             reason,
+            certificate_rejected: false,
             damaged: replica.and_then(|r| r.damaged.as_ref()).map(damage_view),
-            held: replica.and_then(|r| r.held.clone()),
+            held: replica.and_then(|r| r.fenced.clone()),
             disk_full,
             data: report.json(),
         },
@@ -351,6 +352,12 @@ pub(super) async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterRe
     }
 }
 
+/// Why a member's report is missing.
+enum Unanswered {
+    Request(ClientError),
+    Response(String),
+}
+
 async fn query_member(
     node: Arc<Node>,
     Seat { name, id, http, is_superseded, .. }: Seat,
@@ -358,6 +365,7 @@ async fn query_member(
     word: Option<String>,
 ) -> (MemberStatus, Option<LocalReport>) {
     let endpoint = http.clone().unwrap_or_default();
+    let mut certificate_rejected = false;
     let failure = match http {
         _ if is_superseded => "this member is down, and its replacement is not complete".to_owned(),
         None => "its HTTP address is not known yet".to_owned(),
@@ -372,11 +380,15 @@ async fn query_member(
                 None => return (report.status.member.clone(), Some(report)),
                 Some(why) => format!("{endpoint} {why}"),
             },
-            Err(why) => why,
+            Err(Unanswered::Request(error)) => {
+                certificate_rejected = matches!(error, ClientError::CertificateRejected { .. });
+                error.to_string()
+            }
+            Err(Unanswered::Response(why)) => why,
         },
     };
     let id = id.map(|id| id.to_string()).unwrap_or_default();
-    (unreachable(name, id, endpoint, failure), None)
+    (MemberStatus { certificate_rejected, ..unreachable(name, id, endpoint, failure) }, None)
 }
 
 /// The status of a member that does not respond.
@@ -394,6 +406,7 @@ fn unreachable(name: String, member: String, http: String, reason: String) -> Me
         digest: None,
         healthy: false,
         reason: Some(reason),
+        certificate_rejected: false,
         damaged: None,
         held: None,
         disk_full: None,
@@ -412,15 +425,19 @@ fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<S
     foreign.then(|| format!("is answered by a node of cluster {}", theirs.unwrap_or_default()))
 }
 
-async fn fetch(node: &Node, endpoint: &str, word: Option<String>) -> Result<LocalReport, String> {
+async fn fetch(
+    node: &Node,
+    endpoint: &str,
+    word: Option<String>,
+) -> Result<LocalReport, Unanswered> {
     let asked = node.http.once_as(word, endpoint, Method::GET, LOCAL, PEER_TIMEOUT);
-    let answer = asked.await.map_err(|e| e.to_string())?;
+    let answer = asked.await.map_err(Unanswered::Request)?;
     if answer.status == StatusCode::UNAUTHORIZED {
         let why = "does not know this node for a member; all members need the same peer_token_file";
-        return Err(format!("{endpoint} {why}"));
+        return Err(Unanswered::Response(format!("{endpoint} {why}")));
     }
     serde_json::from_slice(&answer.body)
-        .map_err(|e| format!("{endpoint} returned an invalid status: {e}"))
+        .map_err(|e| Unanswered::Response(format!("{endpoint} returned an invalid status: {e}")))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Addresses, TLS and streams that Holdfast hosts and clients share.
 //!
+//! This crate is internal, and may change in any release. Use it only through the crates that re-export its items.
+//!
 //! `holdfast-client` re-exports these modules. TLS needs the feature `tls`, which is on by default.
 //!
 //! # Example
@@ -16,5 +18,4 @@ pub mod address;
 pub mod stream;
 #[cfg(feature = "tls")]
 pub mod tls;
-#[doc(hidden)]
 pub mod transport;

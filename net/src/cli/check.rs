@@ -107,7 +107,8 @@ fn origin(value: &str) -> Option<((String, u64), u64)> {
 }
 
 fn read(path: &Path) -> Result<Recorded, Failure> {
-    let mut file = BufReader::new(File::open(path).map_err(|e| failed(path, &e))?);
+    let file = File::open(path).map_err(|e| failed(path, &e))?;
+    let mut file = BufReader::new(env::text::decode_stream(file));
     let mut recorded = Recorded::default();
     let mut text = Vec::new();
     for number in 1.. {

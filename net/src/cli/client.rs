@@ -29,11 +29,9 @@ pub(super) fn set_credentials_with_issuers(
     }
 }
 
-/// Invariant: a saved token is not sent to a node that reports another cluster than its issuer.
-/// Earlier releases report no cluster. There the endpoint alone decides, so that a login survives
-/// a rolling upgrade.
+/// Invariant: a token that was saved with its issuer is sent only to a node that reports that cluster.
 pub(super) fn may_send(issuer: Option<&str>, cluster: Option<&str>) -> bool {
-    issuer.zip(cluster).is_none_or(|(issuer, cluster)| issuer == cluster)
+    issuer.is_none() || issuer == cluster
 }
 
 /// The canonical spelling of an endpoint.

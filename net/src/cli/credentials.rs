@@ -7,12 +7,12 @@ use super::{ClientArgs, Failure, client, endpoints};
 use clap::Args;
 use futures_util::future::join_all;
 use holdfast_env::process;
+use holdfast_env::text::decode;
 use holdfast_node::auth::access_file::LocalAccess;
 use holdfast_node::stderr::say;
-use holdfast_node::text::tidy;
-use holdfast_node::text::{decode, read_text};
+use holdfast_node::text::{read_text, tidy};
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
 /// Holds a token.
@@ -163,18 +163,21 @@ pub(super) fn show_saved(saved: &Saved) {
 /// The first line of a text, without its byte order mark and its line ending.
 fn first_line(input: impl BufRead) -> Result<String, Failure> {
     // Enough to notice an overlong line, also in UTF-16.
-    let (mut input, mut bytes) = (input.take(2 * LINE_MAX as u64 + 8), Vec::new());
-    input.read_until(b'\n', &mut bytes).map_err(unread)?;
-    // In UTF-16 that byte may be half of a character.
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        input.read_to_end(&mut bytes).map_err(unread)?;
+    const READ_MAX: usize = 2 * LINE_MAX + 8;
+    let mut bytes = Vec::new();
+    // The writer may keep the pipe open, and only the decoded text shows where the line ends.
+    for byte in input.bytes().take(READ_MAX) {
+        bytes.push(byte.map_err(unread)?);
+        if bytes.contains(&b'\n') && decode(&bytes).is_ok_and(|text| text.ends_with('\n')) {
+            break;
+        }
     }
     let text = decode(&bytes);
     let line = text.as_ref().map(|text| text.lines().next().unwrap_or_default());
     let why = match line.map(|line| line.trim_end_matches('\r')) {
-        Some("") => "standard input contains no password".to_owned(),
-        Some(line) if line.len() <= LINE_MAX => return Ok(line.to_owned()),
-        None if input.limit() > 0 => "standard input is not UTF-8 text".to_owned(),
+        Ok("") => "standard input contains no password".to_owned(),
+        Ok(line) if line.len() <= LINE_MAX => return Ok(line.to_owned()),
+        Err(why) if bytes.len() < READ_MAX => format!("standard input {why}"),
         _ => format!("the line on standard input is longer than {LINE_MAX} bytes"),
     };
     Err(Failure::usage(why))

@@ -530,7 +530,7 @@ async fn list_keys(
 ) -> Result<(), Failure> {
     let path = format!("/v1/kv?prefix={}", escape(prefix));
     let (mut keys, applied) = all_pages(client, read, &path, "keys").await?;
-    // Nodes of earlier releases list reserved keys under every prefix.
+    // A node lists reserved keys for the prefix `_holdfast`, but a deletion of that prefix leaves them out.
     if !with_reserved {
         let is_reserved = |key: &str| key.as_bytes().starts_with(KV_RESERVED);
         keys.retain(|row| !row["key"].as_str().is_some_and(is_reserved));

@@ -185,9 +185,7 @@ fn one_line(path: &Path, remedy: &str) -> Result<(), Failure> {
 
 /// A path as one word of a shell's command line.
 fn word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_alphanumeric() || "/._-+,:@%=".contains(c);
-    if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
+    shlex::try_quote(&path.to_string_lossy()).expect("a path has no null byte").into_owned()
 }
 
 /// The command for this executable: its name if `PATH` resolves to it, or else its path.
@@ -545,22 +543,6 @@ async fn on(kind: SignalKind) {
         Err(e) => {
             say(format_args!("cannot wait for a signal: {e}"));
             std::future::pending().await
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_is_one_word_to_a_shell() {
-        for (path, expected) in [
-            ("/a/holdfast", "/a/holdfast"),
-            ("/my files/a", "'/my files/a'"),
-            ("/it's $HOME", "'/it'\\''s $HOME'"),
-        ] {
-            assert_eq!(word(Path::new(path)), expected);
         }
     }
 }

@@ -250,11 +250,11 @@ fn heads(sides: [(&Path, &Side); 2]) -> Vec<Vec<String>> {
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     });
     row("damage", &|_, side| {
-        let (places, holes) = (side.report.damage.len(), side.report.holes.len());
+        let (places, corrupt) = (side.report.damage.len(), side.report.corrupt.len());
         match &side.report.fault {
             Some(_) => "fenced or rejected: see `holdfast log verify`".to_owned(),
-            None if places + holes == 0 => "none".to_owned(),
-            None => format!("{places} places, {holes} entries missing"),
+            None if places + corrupt == 0 => "none".to_owned(),
+            None => format!("{places} places, {corrupt} entries missing"),
         }
     });
     rows

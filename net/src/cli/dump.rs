@@ -136,13 +136,18 @@ pub(super) fn run(dir: &Path, choice: &Choice, json: bool) -> Result<(), Failure
     } else if choice.chooses() {
         print_line(&summary_text(choice, &count, &report));
     }
-    report.fault.clone().or_else(|| damage_text(&report)).map_or(Ok(()), |e| Err(Failure::check(e)))
+    report
+        .fault
+        .as_ref()
+        .map(super::with_commands)
+        .or_else(|| damage_text(&report))
+        .map_or(Ok(()), |e| Err(Failure::check(e)))
 }
 
 /// The selected entries that are corrupt until peers repair them, as ranges.
 fn missing(choice: &Choice, report: &Report) -> Vec<(u64, u64)> {
-    let holes = report.holes.iter().map(|hole| hole.index);
-    ranges(&holes.filter(|index| choice.covers(*index)).collect::<Vec<_>>())
+    let corrupt = report.corrupt.iter().map(|entry| entry.index);
+    ranges(&corrupt.filter(|index| choice.covers(*index)).collect::<Vec<_>>())
 }
 
 /// The last line of a dump. Its absence tells a reader that the dump was truncated.
@@ -157,10 +162,10 @@ fn summary_json(choice: &Choice, count: &Count, report: &Report) -> Value {
         "last_term": known(report.last.term.0),
         "last_index": known(report.last.index.0),
         "damaged": report.damage.len(),
-        "missing": report.holes.len(),
+        "missing": report.corrupt.len(),
         "missing_here": report.fault.is_none().then_some(missing),
-        "ok": report.fault.is_none() && report.damage.is_empty() && report.holes.is_empty(),
-        "fault": report.fault,
+        "ok": report.fault.is_none() && report.damage.is_empty() && report.corrupt.is_empty(),
+        "fault": report.fault.as_ref().map(super::with_commands),
     })
 }
 
@@ -171,12 +176,12 @@ fn summary_text(choice: &Choice, count: &Count, report: &Report) -> String {
     match (&report.fault, missing(choice, report).as_slice()) {
         (Some(_), _) => text.push_str("; the end of the log cannot be verified"),
         (None, []) => text.push_str(&format!("; the log ends with {}", report.last)),
-        (None, holes) => {
-            let holes: Vec<_> = holes.iter().map(|(from, to)| range_text(*from, *to)).collect();
+        (None, corrupt) => {
+            let corrupt: Vec<_> = corrupt.iter().map(|(from, to)| range_text(*from, *to)).collect();
             text.push_str(&format!(
                 "; the log ends with {}; DAMAGED in the range, and not to be read here: {}",
                 report.last,
-                holes.join(", ")
+                corrupt.join(", ")
             ));
         }
     }

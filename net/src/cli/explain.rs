@@ -2,15 +2,17 @@
 
 use super::logs::{damage_table, failed, report_json};
 use super::show::table;
+use super::with_commands;
 use super::{Failure, print_line};
 use clap::Args;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_explain::explain;
+use holdfast_fsm::Plan;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::explain::{Configured, End, Explained, Stage};
-use holdfast_fsm::start::{Plan, StoreFacts};
-use holdfast_host::internal::FrontEnd;
+use holdfast_fsm::startup::decision::StoreFacts;
 use holdfast_log::inspect::Report;
 use holdfast_log::overlay::{Change, Changed};
 use holdfast_log::{IdentityState, RealDisk};
@@ -58,15 +60,18 @@ pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     };
     let disk = RealDisk::open(dir).map_err(|e| failed(dir, &e))?;
     let (explained, live) = examine(dir, &disk, &configured)?;
-    print_line(&FrontEnd::Executable.translate(&if args.json {
+    print_line(&if args.json {
         as_json(dir, live, &explained).to_string()
     } else {
         as_text(dir, live, &explained)
-    }));
+    });
     match &explained.end {
-        End::Refused { why, .. } => Err(Failure::check(format!("a start would refuse: {why}"))),
-        End::Runs { plan: Plan::Look { held }, .. } => {
-            Err(Failure::check(format!("the member would be fenced: {held}")))
+        End::Refused { why, .. } => {
+            Err(Failure::check(format!("a start would refuse: {}", with_commands(why))))
+        }
+        End::Runs { plan: Plan::Look { fenced }, .. } => {
+            let why = with_commands(&Problem::of_fence(fenced));
+            Err(Failure::check(format!("the member would be fenced: {why}")))
         }
         End::Runs { .. } | End::Waits => Ok(()),
     }
@@ -85,7 +90,11 @@ fn examine(
         let doubtful = explained.as_ref().map_or(true, |explained| {
             let sound =
                 matches!(&explained.end, End::Runs { status, .. } if status.damaged.is_none());
-            !sound || matches!(explained.store, Some(StoreFacts::Untrusted(_)))
+            !sound
+                || matches!(
+                    explained.store,
+                    Some(StoreFacts::Untrusted(_) | StoreFacts::Unreadable(_))
+                )
         });
         if !live || !doubtful || tries == TRIES {
             return explained.map(|explained| (explained, live)).map_err(|e| failed(dir, &e));
@@ -130,7 +139,7 @@ fn as_json(dir: &Path, live: bool, explained: &Explained) -> Value {
     let (end, by, why) = match &explained.end {
         End::Waits => ("waits", None, None),
         End::Runs { .. } => ("runs", None, None),
-        End::Refused { by, why } => ("refused", Some(stage(*by)), Some(why)),
+        End::Refused { by, why } => ("refused", Some(stage(*by)), Some(with_commands(why))),
     };
     let (boot, plan, replica) = match &explained.end {
         End::Runs { plan, recovered, status } => {
@@ -166,6 +175,7 @@ fn plan_json(plan: &Plan) -> Value {
         Plan::Replay { from } => ("replay", Some(from.0), None),
         Plan::Install { snapshot } => ("install", None, Some(*snapshot)),
         Plan::SetAside { .. } => ("set_aside", None, None),
+        Plan::Keep { .. } => ("keep", None, None),
         Plan::Look { .. } => ("look", None, None),
         Plan::Refuse(_) => ("refuse", None, None),
     };
@@ -181,6 +191,7 @@ fn store_json(store: &StoreFacts) -> Value {
         StoreFacts::Empty => ("empty", None, None),
         StoreFacts::Holds(last) => ("holds", Some(last), None),
         StoreFacts::Untrusted(why) => ("untrusted", None, Some(why)),
+        StoreFacts::Unreadable(why) => ("unreadable", None, Some(why)),
         StoreFacts::Foreign(why) => ("foreign", None, Some(why)),
     };
     json!({
@@ -194,7 +205,7 @@ fn replica_json(status: &ReplicaStatus) -> Value {
         .damaged
         .as_ref()
         .map(|d| json!({ "first": d.first.0, "last": d.last.0, "count": d.count }));
-    let known = |value: Value| if status.held.is_none() { value } else { Value::Null };
+    let known = |value: Value| if status.fenced.is_none() { value } else { Value::Null };
     json!({
         "voter": status.membership.is_voter(status.member),
         "stands": can_campaign(status),
@@ -206,7 +217,7 @@ fn replica_json(status: &ReplicaStatus) -> Value {
         "commit": status.commit.0,
         "applied": status.applied.last.index.0,
         "damaged": damaged,
-        "held": status.held,
+        "held": status.fenced.as_deref().map(|why| with_commands(&Problem::of_fence(why))),
         "not_ready": status.not_ready,
     })
 }
@@ -214,7 +225,7 @@ fn replica_json(status: &ReplicaStatus) -> Value {
 /// True if the member can become a candidate in this state.
 fn can_campaign(status: &ReplicaStatus) -> bool {
     let voter = status.membership.is_voter(status.member);
-    voter && status.damaged.is_none() && status.held.is_none()
+    voter && status.damaged.is_none() && status.fenced.is_none()
 }
 
 fn change_json(changed: &Changed) -> Value {
@@ -280,7 +291,7 @@ fn as_text(dir: &Path, live: bool, explained: &Explained) -> String {
     lines.extend(explained.store.as_ref().map(store_text));
     lines.push(String::new());
     match &explained.end {
-        End::Refused { why, .. } => lines.push(format!("a start would REFUSE: {why}")),
+        End::Refused { why, .. } => lines.push(format!("a start would REFUSE: {}", with_commands(why))),
         End::Waits => lines.push(
             "a start would wait: the member belongs to no cluster yet. With cluster_state = \"new\" it forms one \
              with its initial_members, else it waits for one that lists it"
@@ -354,14 +365,16 @@ fn store_text(store: &StoreFacts) -> String {
     match store {
         StoreFacts::Empty => "the store has applied nothing, or there is none".to_owned(),
         StoreFacts::Holds(last) => format!("the store has applied {last}, durably"),
-        StoreFacts::Untrusted(why) | StoreFacts::Foreign(why) => why.clone(),
+        StoreFacts::Untrusted(why) | StoreFacts::Unreadable(why) | StoreFacts::Foreign(why) => {
+            why.clone()
+        }
     }
 }
 
 /// What the member would do and leave undone.
 fn member_text(plan: &Plan, status: &ReplicaStatus) -> Vec<String> {
     let mut lines = vec![plan_text(plan)];
-    if status.held.is_some() {
+    if status.fenced.is_some() {
         return lines;
     }
     let name = |member| status.membership.name_of(member);

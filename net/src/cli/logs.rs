@@ -4,6 +4,7 @@ use super::dump::Choice;
 use super::show::table;
 use super::{Failure, print_line};
 use clap::Subcommand;
+use holdfast_consensus::fault::{Problem, Remedy};
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_env as env;
 use holdfast_log::Disk;
@@ -111,19 +112,19 @@ pub(super) fn failed(dir: &Path, e: &dyn std::fmt::Display) -> Failure {
 /// Summarises the corruption in a log that can still be opened.
 pub(super) fn damage_text(report: &Report) -> Option<String> {
     let first = report.damage.first()?;
-    let holes = match report.holes.as_slice() {
+    let corrupt = match report.corrupt.as_slice() {
         [] => "no entry is missing".to_owned(),
         [one] => format!("entry {} is missing until it is repaired from a peer", one.index),
         [one, .., last] => format!(
             "{} entries from {} to {} are missing until they are repaired from peers",
-            report.holes.len(),
+            report.corrupt.len(),
             one.index,
             last.index
         ),
     };
     let more = report.damage.len() - 1;
     Some(format!(
-        "corrupt at {} offset {} (row {}): {}{}; {holes}",
+        "corrupt at {} offset {} (row {}): {}{}; {corrupt}",
         first.file,
         first.offset,
         first.row,
@@ -153,12 +154,17 @@ fn verify(dir: &Path, json: bool) -> Result<(), Failure> {
     if report.healthy() {
         return Ok(());
     }
-    let fault = report.fault.clone().or_else(|| damage_text(&report));
+    // Do not recommend the command that is running.
+    let next_step = |fault: &Problem| match fault.remedy {
+        Some(Remedy::VerifyLog) => {
+            super::with_commands(&Problem::new(&fault.message, Remedy::Replace))
+        }
+        _ => super::with_commands(fault),
+    };
+    let fault = report.fault.as_ref().map(next_step).or_else(|| damage_text(&report));
     let broken = report.snapshots.iter().find_map(|s| {
         s.fault.as_ref().map(|fault| format!("snapshot {} does not verify: {fault}", s.file))
     });
-    // Do not recommend the command that is running.
-    let fault = fault.map(|why| why.replace("look at it with `holdfast log verify`, then ", ""));
     Err(Failure::check(fault.or(broken).unwrap_or_default()))
 }
 
@@ -196,8 +202,8 @@ pub(super) fn report_json(report: &Report) -> Value {
             })
         })
         .collect();
-    let holes: Vec<_> = report
-        .holes
+    let corrupt: Vec<_> = report
+        .corrupt
         .iter()
         .map(|h| json!({ "index": h.index.0, "term": h.term.map(|term| term.0), "crc": h.crc }))
         .collect();
@@ -213,9 +219,9 @@ pub(super) fn report_json(report: &Report) -> Value {
         "segments": segments,
         "snapshots": snapshots,
         "damage": damage,
-        "holes": holes,
+        "holes": corrupt,
         "healthy": report.healthy(),
-        "fault": report.fault,
+        "fault": report.fault.as_ref().map(super::with_commands),
     })
 }
 
@@ -285,9 +291,9 @@ pub(super) fn damage_table(report: &Report) -> Vec<String> {
         }));
         parts.push(table(&rows));
     }
-    if !report.holes.is_empty() {
-        let holes: Vec<String> = report.holes.iter().map(|h| h.index.to_string()).collect();
-        parts.push(format!("entries to be repaired from peers: {}", holes.join(" ")));
+    if !report.corrupt.is_empty() {
+        let corrupt: Vec<String> = report.corrupt.iter().map(|h| h.index.to_string()).collect();
+        parts.push(format!("entries to be repaired from peers: {}", corrupt.join(" ")));
     }
     parts
 }

@@ -20,6 +20,7 @@ mod explain;
 mod failover;
 mod health;
 mod image;
+mod input;
 mod link;
 mod listen;
 mod lock;
@@ -52,7 +53,9 @@ use clap::{Args, Parser, Subcommand};
 use context::context;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use holdfast_consensus::fault::HasRemedy;
 use holdfast_env::{self as env, process};
+use holdfast_host::internal::FrontEnd;
 use holdfast_node::config::duration;
 use holdfast_node::stderr::{note, say, speak_json, speaks_json};
 use std::ffi::OsString;
@@ -197,8 +200,7 @@ enum Command {
     /// Back up a running cluster or a stopped node to an image file
     ///
     /// The image has the metadata and the streams, with every write that was acknowledged before the
-    /// command started. Writes are not blocked. --timeout limits silence, not the whole transfer. A node of
-    /// 0.1.1 cannot export streams, so it is used only if no newer node responds.
+    /// command started. Writes are not blocked. --timeout limits silence, not the whole transfer.
     ///
     /// The file gets its name only once it is complete and verified. A killed export leaves nothing behind,
     /// except on a file system without O_TMPFILE, such as NFS. There it leaves `FILE.partial-*`, which the
@@ -433,8 +435,13 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&holdfast_host::internal::FrontEnd::Executable.translate(&self.message))
+        f.write_str(&self.message)
     }
+}
+
+/// The message of an error, with the commands for its remedy.
+fn with_commands(error: &impl HasRemedy) -> String {
+    FrontEnd::Executable.explain(error)
 }
 
 /// Reports a usage error, as JSON if that was requested.

@@ -156,9 +156,7 @@ impl About {
     ) -> Result<(), Failure> {
         let Self { name, user, note, client } = self;
         let credential = with_credential.then(|| password(&format!("the remote {name}"), false));
-        // Some editors add a byte order mark.
-        let credential =
-            credential.transpose()?.map(|text| text.trim_start_matches('\u{feff}').to_owned());
+        let credential = credential.transpose()?;
         let body = json!({ "url": url, "user": user, "note": note, "credential": credential });
         let answer = send(client, method, &path_of(name), body).await?;
         let became = if answer.json()["changed"] == true { "is stored" } else { "is unchanged" };

@@ -174,8 +174,7 @@ fn render(plan: &Value) -> String {
 
 fn describe_copy(copy: &Value) -> String {
     let records = copy["records"].as_u64().map(|count| format!(", length {count}"));
-    // An earlier release reports no state.
-    let state = copy["state"].as_str().unwrap_or("unknown");
+    let state = text(&copy["state"]);
     format!("{}@{} ({state}{})", text(&copy["node"]), copy["placed"], records.unwrap_or_default())
 }
 

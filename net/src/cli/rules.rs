@@ -39,8 +39,7 @@ pub(super) struct RulesArgs {
     /// Also compact the oldest revisions while the history is larger than this: 1MiB or more [initially 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = history_bytes)]
     keep_history_bytes: Option<u64>,
-    /// Reject the assignment of a partition if its owner was removed before it committed. The first such assignment
-    /// uses entry type 1021, which prevents a downgrade to a build without it
+    /// Reject the assignment of a partition if its owner was removed before it committed
     #[arg(long, value_enum)]
     check_owners: Option<Switch>,
     /// Keep the partitions of every child topic off the nodes of its parent in assignments, drains and rebalances

@@ -15,7 +15,7 @@ use super::client::normalized;
 use super::credentials::variable;
 use super::replacement::Replacement;
 use holdfast_client::tls::Files;
-use holdfast_node::text::decode;
+use holdfast_env::text::decode;
 use holdfast_server::http::hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -52,13 +52,14 @@ impl Saved {
             let path = path.display();
             Failure::environment(format!("cannot use {path}: {why}; delete it and log in again"))
         };
-        let text = match fs::read(&path) {
-            Ok(bytes) => decode(&bytes).ok_or_else(|| unusable(&"it is not UTF-8 text"))?,
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
             Err(e) if matches!(e.kind(), NotFound | NotADirectory | PermissionDenied) => {
                 return Ok(Self::default());
             }
             Err(e) => return Err(unusable(&e)),
         };
+        let text = decode(&bytes).map_err(|_| unusable(&"it is not UTF-8 text"))?;
         // The parser's message could quote a token.
         let entries: BTreeMap<String, String> = serde_json::from_str(&text)
             .map_err(|e| unusable(&format_args!("line {} is not valid", e.line())))?;
@@ -92,7 +93,7 @@ impl Saved {
         self.0.get(&normalized(endpoint))
     }
 
-    /// The cluster that issued this token. Nodes of earlier releases do not report it.
+    /// The cluster that issued this token. A login that an earlier release has saved may lack it.
     pub(super) fn cluster_of(&self, token: &str) -> Option<&String> {
         self.0.get(&format!("{CLUSTER_OF}{}", token_id(token)))
     }

@@ -3,21 +3,17 @@
 use super::ask::{Ask, ask, ask_if, expect_success};
 use super::data::{ReadArgs, all_pages, done, level, shown};
 use super::show::table;
-use super::{ClientArgs, Failure, print_line};
+use super::{ClientArgs, Failure, input, print_line};
 use bytes::Bytes;
 use clap::Subcommand;
-use holdfast_env::process;
 use holdfast_node::client::escape;
-use holdfast_node::text::decode;
 use hyper::Method;
 use hyper::header::HeaderValue;
 use serde_json::json;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// As much as a node reads of a document, and one byte more.
-const DOCUMENT_MAX: u64 = (256 << 10) + 1;
+/// As much as a node reads of a document.
+const DOCUMENT_MAX: usize = 256 << 10;
 
 #[derive(Subcommand)]
 pub(super) enum SchemaCommand {
@@ -80,22 +76,7 @@ impl SchemaCommand {
 }
 
 fn document(file: Option<&Path>) -> Result<Bytes, Failure> {
-    let mut bytes = Vec::new();
-    let (name, read) = match file.filter(|path| *path != Path::new("-")) {
-        Some(path) => {
-            let read = File::open(path);
-            let read = read.and_then(|file| file.take(DOCUMENT_MAX).read_to_end(&mut bytes));
-            (path.display().to_string(), read)
-        }
-        None => {
-            let read = process::stdin().take(DOCUMENT_MAX).read_to_end(&mut bytes);
-            ("standard input".to_owned(), read)
-        }
-    };
-    read.map_err(|e| Failure::environment(format!("cannot read {name}: {e}")))?;
-    // The node rejects input that is too long or not text, so that is passed on unchanged.
-    let text = decode(&bytes).filter(|_| (bytes.len() as u64) < DOCUMENT_MAX);
-    Ok(text.map_or_else(|| bytes.into(), Bytes::from))
+    input::text(file.unwrap_or(Path::new("-")), DOCUMENT_MAX).map(Bytes::from)
 }
 
 pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {

@@ -138,7 +138,7 @@ async fn serve(
     let running = checked
         .builder(config, true)
         .start_on(peer)
-        .map_err(|e| Failure::environment(e.to_string()))?;
+        .map_err(|e| Failure::environment(super::with_commands(&e)))?;
     drop(starting);
     let node = Arc::clone(&running.node);
     env::spawn(supervisor.clone().attend(Arc::clone(&node)));
@@ -219,7 +219,7 @@ async fn until_stopped(
             ended.await
         }
     };
-    end.map_err(|e| Failure::environment(e.to_string()))?;
+    end.map_err(|e| Failure::environment(super::with_commands(&e)))?;
     tracing::info!("node {name} has stopped");
     Ok(())
 }

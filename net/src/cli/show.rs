@@ -122,8 +122,7 @@ fn render(status: &ClusterStatus, all: &Value) -> String {
         let lag = front.zip(m.applied).map(|(front, applied)| front.saturating_sub(applied));
         let digest = m.digest.as_ref().map_or("-", |d| d.get(..12).unwrap_or(d));
         // A member may be healthy behind a proxy whose certificate the others do not trust.
-        let mistrusted = m.reason.as_ref().is_some_and(|why| why.contains("its certificate"));
-        let unasked = m.pid.is_none() && mistrusted;
+        let unasked = m.certificate_rejected;
         let [build, types] = said(&m.name);
         rows.push(vec![
             m.name.clone(),

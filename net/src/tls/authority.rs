@@ -1,5 +1,6 @@
 //! The certificate authority of `holdfast dev --tls`.
 
+use holdfast_node::text::read_text;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -51,7 +52,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = if file.is_file() && key.is_file() {
-            KeyPair::from_pem(&std::fs::read_to_string(&key)?).map_err(failed)?
+            KeyPair::from_pem(&read_text(&key).map_err(io::Error::other)?).map_err(failed)?
         } else {
             let made = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
             write(&key, &made.serialize_pem(), SECRET)?;

@@ -123,14 +123,14 @@ fn the_binary_protocol_rejects_history_commands() {
         });
         let command = MvccCommand::Txn(Txn::of(Op::Put(Put::new("k", "v"))));
         let ask = RequestBody::Write(command.encode(1).expect("small"));
-        frames.request(&Request { id: 7, within_ms: 0, ask }).expect("small");
+        frames.request(&Request { id: 7, within_ms: 0, request: ask }).expect("small");
         stream.write_all(&frames.take(Default::default())).await.expect("sent");
         let response = loop {
             let (_, body) = protocol::read_frame(&mut stream, 4096).await.expect("a frame");
             if let Some(it) =
                 protocol::replies(body).expect("valid").into_iter().find(|it| it.id == 7)
             {
-                break it.said;
+                break it.response;
             }
         };
         assert!(

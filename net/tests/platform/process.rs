@@ -90,6 +90,11 @@ impl Process {
         Self(command.spawn(b""))
     }
 
+    /// Runs a program that embeds a node.
+    pub(crate) fn embedding(main: impl Future<Output = u8> + 'static) -> Self {
+        Self(Child::spawn(process::Process::default(), main))
+    }
+
     /// Its standard output, its log and its standard error.
     pub(crate) fn lines(&self) -> Vec<String> {
         let process = self.0.process();

@@ -190,7 +190,7 @@ fn pem_files_are_read_as_people_save_them() {
         |text| text.trim_end().into(),
         |text| text.lines().flat_map(|line| format!("  {line} \n").into_bytes()).collect(),
         |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
     for (n, saved) in variants.into_iter().enumerate() {
         let bundle = [saved(&other), saved(&ca), saved(&other)].concat();

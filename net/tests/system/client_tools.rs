@@ -108,7 +108,7 @@ fn commands_printed_by_dev_work_in_a_path_with_spaces() {
     let pid = json(&["status", "--json", "--endpoint", &url])["members"][0]["pid"].clone();
     kill(pid.as_u64().expect("a process id"), Signal::KILL);
     let again = dev.process.wait_for_line("the line that starts it again", |line| {
-        line.contains("holdfast serve --config '")
+        line.contains("holdfast serve --config")
     });
     let mut command = Command::new("sh");
     command.args(["-c", &format!("exec {again}")]);

@@ -185,7 +185,7 @@ fn a_group_rollback_is_detected_by_a_late_peer_that_does_not_run_it() {
         let (members, [first, _, third]) = places().await;
         let n3 = start_one(root, &members, 2, third);
         let stale = open(&n3.node, 1).await.expect("nobody contradicts it");
-        assert_eq!(stale.status().replica.held, None);
+        assert_eq!(stale.status().replica.fenced, None);
         let _n1 = start_one(root, &members, 0, first);
         found_out(&stale).await;
         assert!(stale.status().stopped.is_some());
@@ -196,7 +196,37 @@ fn a_group_rollback_is_detected_by_a_late_peer_that_does_not_run_it() {
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         };
-        assert!(again.status().replica.held.is_some() && root.join("n3/groups/1/held").exists());
+        assert!(again.status().replica.fenced.is_some() && root.join("n3/groups/1/held").exists());
+    });
+}
+
+#[test]
+fn a_copied_group_waits_for_its_voters_even_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let old = dir.path().join("old");
+    let new = dir.path().join("new");
+    run(async {
+        let nodes = start(&old).await.expect("three nodes");
+        open_all(&nodes, 1).await.expect("group 1");
+        stop(nodes).await.expect("an orderly end");
+    });
+    copy_dir(&old, &new);
+    // Group 0 passes its check, while group 1 stays closed.
+    run(async {
+        let nodes = start(&new).await.expect("three nodes");
+        all_ready(&nodes).await;
+        stop(nodes).await.expect("an orderly end");
+    });
+    run(async {
+        let (members, [first, second, third]) = places().await;
+        let pair = [start_one(&new, &members, 1, second), start_one(&new, &members, 2, third)];
+        all_ready(&pair).await;
+        let mut opening = std::pin::pin!(open(&pair[1].node, 1));
+        let early = tokio::time::timeout(Duration::from_secs(2), &mut opening).await;
+        assert!(early.is_err(), "the group runs before n1 has been heard");
+        let _n1 = start_one(&new, &members, 0, first);
+        let group = opening.await.expect("it lacks nothing");
+        assert_eq!(group.status().replica.fenced, None);
     });
 }
 
@@ -218,7 +248,7 @@ fn a_late_peer_record_applies_to_a_member_in_a_higher_term() {
         let (node, id) = (Arc::clone(&n1.node), hellos[0].member);
         // Its last handshake is the one that includes its volume.
         let before = until("the witness has met it", || {
-            let met = witness.acquaintances().remove(&id)?;
+            let met = witness.known_peers().remove(&id)?;
             (met.hello.volume > 0 && met.connections == 4).then_some(met.hello)
         })
         .await;
@@ -251,7 +281,7 @@ async fn is_kept_out(twin: &Peers) {
 }
 
 async fn has_connections(peers: &Peers, count: usize) {
-    let met = || peers.acquaintances().values().any(|met| met.connections == count).then_some(());
+    let met = || peers.known_peers().values().any(|met| met.connections == count).then_some(());
     until("they are connected", met).await;
 }
 

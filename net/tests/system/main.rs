@@ -51,6 +51,7 @@ mod released;
 mod released_data;
 mod released_names;
 mod released_partitions;
+mod released_repairs;
 mod released_restores;
 mod releases;
 mod remotes;

@@ -63,10 +63,10 @@ pub(crate) fn hello(name: &str, member: u64) -> Hello {
         term: Term(1),
         durable: LogId::default(),
         commit: Index(0),
-        forming: None,
+        initial_members: None,
         membership: Membership::default(),
         http: String::new(),
-        build: String::new(),
+        build: env!("CARGO_PKG_VERSION").to_owned(),
         newest_type: 0,
         volume: 0,
     }

@@ -26,6 +26,8 @@ pub(crate) enum Release {
     R92cee12f,
     /// 0.1.5
     R2a709471,
+    /// 0.1.6
+    R299a92fb,
 }
 
 impl Release {
@@ -37,6 +39,7 @@ impl Release {
             Self::R83bf8634 => "83bf8634",
             Self::R92cee12f => "92cee12f",
             Self::R2a709471 => "2a709471",
+            Self::R299a92fb => "299a92fb",
         }
     }
 

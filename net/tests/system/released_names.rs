@@ -1,7 +1,7 @@
 //! This build has every name in `interfaces.txt` of the releases since 0.1.4.
 
 use crate::common::{PATIENCE, http_with, parse_json};
-use crate::released::Release::{self, R2a709471, R92cee12f};
+use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb};
 use crate::released_partitions::start;
 use crate::releases::serves;
 use serde_json::Value;
@@ -103,6 +103,11 @@ fn every_flag_variable_route_field_and_metric_of_0_1_5_still_exists() {
     names_still_exist(R2a709471);
 }
 
+#[test]
+fn every_flag_variable_route_field_and_metric_of_0_1_6_still_exists() {
+    names_still_exist(R299a92fb);
+}
+
 fn names_still_exist(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = start(release, dir.path(), &[0, 1, 2]);
@@ -126,8 +131,17 @@ fn names_still_exist(release: Release) {
 
 #[test]
 fn every_kind_of_alarm_of_0_1_5_still_exists() {
+    alarms_still_exist(R2a709471);
+}
+
+#[test]
+fn every_kind_of_alarm_of_0_1_6_still_exists() {
+    alarms_still_exist(R299a92fb);
+}
+
+fn alarms_still_exist(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let cluster = start(R2a709471, dir.path(), &[0, 1, 2]);
+    let cluster = start(release, dir.path(), &[0, 1, 2]);
     let authorization = serves(dir.path(), "reads.json", cluster.port, |_| true);
     let (_, metrics) = http_with(cluster.port, "GET", "/metrics", &[&authorization], b"");
     let kinds = std::fs::read_to_string(dir.path().join("alarm-kinds.txt")).expect("a fixture");

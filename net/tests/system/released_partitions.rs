@@ -1,7 +1,7 @@
 //! Nodes of releases since 0.1.4 start with their own settings, and keep the records and the losses of their partitions.
 
 use crate::common::{Cluster, address, binary, eventually, http_with};
-use crate::released::Release::{self, R2a709471, R92cee12f};
+use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb};
 use crate::releases::serves;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 /// The ports of n1 in the fixture's configuration files. Those of the other nodes follow them.
 const HTTP_BASE: u16 = 28_000;
 const PEER_BASE: u16 = 28_100;
+/// The last digit of a directory's number selects its ports.
+const PORTS: u16 = 10;
 const IMPORTED: u16 = 4;
 
 /// Unpacks a release's fixture, and starts these nodes with its configuration files, on free ports.
@@ -30,10 +32,13 @@ pub(crate) fn configure(dir: &Path, first: u16, nodes: &[u16]) -> Cluster {
         for &member in nodes {
             text = text
                 .replace(
-                    &format!("@{}", HTTP_BASE + first + member),
+                    &format!("@{}", HTTP_BASE + first % PORTS + member),
                     &address(cluster.port + member),
                 )
-                .replace(&format!("@{}", PEER_BASE + first + member), &cluster.peer(member));
+                .replace(
+                    &format!("@{}", PEER_BASE + first % PORTS + member),
+                    &cluster.peer(member),
+                );
         }
         if node == 0 {
             // Only the `accept` lines connect n1 with the others.
@@ -58,9 +63,12 @@ fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
     paths.find(|path| path.to_string_lossy().ends_with(&format!("-{topic}")))
 }
 
+pub(crate) fn records(data: &Path, topic: &str) -> String {
+    fs::read_to_string(partition(data, topic).expect(topic).join("records")).expect(topic)
+}
+
 pub(crate) fn assert_record(data: &Path, topic: &str) {
-    let file = partition(data, topic).expect(topic).join("records");
-    assert_eq!(fs::read_to_string(file).expect(topic), format!("of {topic}\n"));
+    assert_eq!(records(data, topic), format!("of {topic}\n"));
 }
 
 fn wait_for_gauge(port: u16, authorization: &str, name: &str, is_expected: fn(u64) -> bool) {
@@ -79,6 +87,11 @@ fn the_partitions_of_0_1_4_keep_their_records_and_a_missing_one_is_not_recreated
 #[test]
 fn the_partitions_of_0_1_5_keep_their_records_and_a_missing_one_is_not_recreated() {
     partitions_are_kept(R2a709471);
+}
+
+#[test]
+fn the_partitions_of_0_1_6_keep_their_records_and_a_missing_one_is_not_recreated() {
+    partitions_are_kept(R299a92fb);
 }
 
 fn partitions_are_kept(release: Release) {
@@ -102,6 +115,11 @@ fn a_cluster_that_0_1_4_imported_keeps_its_content_and_its_quarantine() {
 #[test]
 fn a_cluster_that_0_1_5_imported_keeps_its_content_and_its_quarantine() {
     imported_cluster_is_kept(R2a709471);
+}
+
+#[test]
+fn a_cluster_that_0_1_6_imported_keeps_its_content_and_its_quarantine() {
+    imported_cluster_is_kept(R299a92fb);
 }
 
 fn imported_cluster_is_kept(release: Release) {

@@ -84,7 +84,7 @@ fn stalled_binary_reader(port: u16) -> TcpStream {
     let mut outgoing = Outgoing::new(Identity { cluster: frame.cluster, ..Identity::default() });
     for id in 0..4 {
         let query = Query::Keys { prefix: "k".into(), after: None, limit: 1000 };
-        let request = Request { id, within_ms: 0, ask: RequestBody::Read(Level::Local, query) };
+        let request = Request { id, within_ms: 0, request: RequestBody::Read(Level::Local, query) };
         outgoing.request(&request).expect("small");
     }
     stream.write_all(&outgoing.take(bytes::BytesMut::new())).expect("sent");

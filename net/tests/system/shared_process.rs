@@ -101,7 +101,7 @@ fn clusters_with_different_authorities_both_relay_requests() {
         let sent =
             ours[0].running.node.http.once_as(None, foreign, Method::GET, "/livez", PATIENCE);
         let sent = sent.await;
-        assert!(matches!(sent, Err(ClientError::Unreachable { .. })), "{sent:?}");
+        assert!(matches!(sent, Err(ClientError::CertificateRejected { .. })), "{sent:?}");
         stop(ours.into_iter().chain(theirs)).await;
     });
 }

@@ -1,6 +1,5 @@
-//! Runs replicas of a release together with those of this checkout, as in a rolling upgrade. They
-//! share no types, and exchange only bytes in the wire format. Even seeds use the first release,
-//! and odd seeds the latest. A seed also determines timing, network faults and crashes.
+//! Runs replicas of the previous release together with those of this checkout, as in a rolling upgrade. They share no
+//! types, and exchange only bytes in the wire format. A seed determines timing, network faults and crashes.
 #![forbid(unsafe_code)]
 
 mod world;
@@ -13,22 +12,13 @@ use std::process::ExitCode;
 #[derive(Copy, Clone, Debug)]
 enum Build {
     Today,
-    FirstRelease,
-    LatestRelease,
+    Released,
 }
 
 #[path = "."]
-mod first {
+mod old {
     use crate::no_gate as gate;
-    use first_release as build;
-    pub(crate) mod member;
-}
-
-#[path = "."]
-mod latest {
-    use crate::no_gate as gate;
-    use latest_release as build;
-    #[expect(clippy::duplicate_mod, reason = "one host, compiled against each build")]
+    use released as build;
     pub(crate) mod member;
 }
 
@@ -44,19 +34,19 @@ mod new {
     fn gate(message: build::message::Message, to: Build) -> Option<build::message::Message> {
         let theirs = match to {
             Build::Today => Capabilities::THIS_BUILD,
-            Build::FirstRelease => Capabilities::FIRST_RELEASE,
-            Build::LatestRelease => of_latest_release(),
+            Build::Released => of_release(),
         };
         theirs.pass(message).ok()
     }
 
     /// The release's capabilities, as far as they affect the messages of a replica.
-    const fn of_latest_release() -> Capabilities {
-        let (from, mut to) =
-            (latest_release::capabilities::Capabilities::THIS_BUILD, Capabilities::FIRST_RELEASE);
-        (to.message, to.outcome, to.refusal) = (from.message, from.outcome, from.refusal);
-        (to.changes, to.groups, to.states) = (from.changes, from.groups, from.states);
-        to
+    fn of_release() -> Capabilities {
+        let announced = released::capabilities::Capabilities::THIS_BUILD;
+        let mut capabilities = Capabilities::default();
+        capabilities.message = announced.message;
+        capabilities.outcome = announced.outcome;
+        capabilities.refusal = announced.refusal;
+        capabilities
     }
 }
 
@@ -122,9 +112,9 @@ fn main() -> ExitCode {
             eprintln!("{} of {} seeds", seed + 1 - seeds.start, seeds.end - seeds.start);
         }
     }
-    println!("{:<24}{:>10}{:>10}{:>10}", "", "today", "first", "latest");
-    for (what, [new, first, latest]) in &seen {
-        println!("{what:<24}{new:>10}{first:>10}{latest:>10}");
+    println!("{:<24}{:>10}{:>10}", "", "today", "released");
+    for (what, [new, old]) in &seen {
+        println!("{what:<24}{new:>10}{old:>10}");
     }
     println!("{} seeds, {failed} failed", seeds.end - seeds.start);
     ExitCode::from(u8::from(failed > 0))

@@ -2,14 +2,14 @@
 //! partitions, power losses and leadership transfers. Then all faults end, and every member must
 //! serve clients.
 
-use crate::{Build, Input, Member, Output, first, latest, new};
+use crate::{Build, Input, Member, Output, new, old};
 use std::collections::{BTreeMap, BTreeSet};
 use today::rng::SplitMix64;
 
 const SECOND: u64 = 1_000_000;
 
 /// Event counts for the members of each [`Build`].
-pub(crate) type Seen = BTreeMap<&'static str, [u64; 3]>;
+pub(crate) type Seen = BTreeMap<&'static str, [u64; 2]>;
 
 struct World<'a> {
     rng: SplitMix64,
@@ -35,13 +35,11 @@ pub(crate) fn run(seed: u64, seen: &mut Seen) -> Result<(), String> {
     let mut rng = SplitMix64::new(seed);
     let count = 3 + 2 * rng.between(0, 2);
     let released = rng.between(1, count);
-    let release = if seed.is_multiple_of(2) { Build::FirstRelease } else { Build::LatestRelease };
     let builds: Vec<_> =
-        (0..count).map(|at| if at < released { release } else { Build::Today }).collect();
+        (0..count).map(|at| if at < released { Build::Released } else { Build::Today }).collect();
     let start = |at: usize| match builds[at] {
         Build::Today => new::member::start(at, &builds, rng.next_u64()),
-        Build::FirstRelease => first::member::start(at, &builds, rng.next_u64()),
-        Build::LatestRelease => latest::member::start(at, &builds, rng.next_u64()),
+        Build::Released => old::member::start(at, &builds, rng.next_u64()),
     };
     let mut world = World {
         members: (0..builds.len()).map(start).collect::<Result<_, _>>()?,

@@ -121,6 +121,7 @@ pub const MARKS: &[&str] = &[
     "stale-read",
     "stop-inside-a-wait",
     "stopped-gracefully",
+    "store-outage",
     "stream-changed",
     "streams-election",
     "streams-followed",

@@ -12,11 +12,11 @@ use holdfast_consensus::ClusterId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
-use holdfast_fsm::guard::{Claim, Guard, Inquiry, Keep, Permit, RuntimeStatus};
-use holdfast_fsm::plane::{Cursor as Position, Entered, PartitionStorage, PlaneError};
 use holdfast_fsm::records::{CopyStamp, Link, Owner, ResourceKind, Stamp, VolumeId};
 use holdfast_fsm::view::{DigestWalk, ReadError, Trust, WalkStep};
 use holdfast_log::mem_disk::MemDisk;
+use holdfast_partitions::guard::{Claim, Guard, Inquiry, Keep, Permit, RuntimeStatus};
+use holdfast_partitions::plane::{Cursor as Position, Entered, PartitionStorage, PlaneError};
 use std::io;
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Guarded {
         let storage = PartitionStorage::open(disk.clone(), held.cluster, &owner.node, owner.volume);
         let reconciler = match storage {
             Ok(storage) => Ok(sweeper::reconciler(storage, disk, view.clone())),
-            Err(PlaneError::Foreign(why)) => Err(why),
+            Err(PlaneError::Foreign(why)) => Err(why.message),
             Err(e) => return Err(io::Error::other(e.to_string())),
         };
         Ok(Self { guard: Guard::new(), walk: None, nonce: 0, reconciler })
@@ -111,7 +111,7 @@ pub(super) fn runtime_status(
         stopped: local.stopped,
         // A simulated process never shuts down gracefully.
         shutting_down: false,
-        held: local.status.held.is_some(),
+        held: local.status.fenced.is_some(),
         // Divergence fails a run unless a script modified a store, and no broker deletes data in
         // those scripts.
         dispute: false,
@@ -153,7 +153,7 @@ impl Broker {
             Act::Clean { link, .. } => Ok(Claim::Gone(link.stamp.clone())),
             Act::Discard(accepted) => topic_of(accepted, local.view).map(Claim::Gone),
             // Only the reconciler removes copies and trash.
-            Act::Remove(_) | Act::Reclaim { .. } | Act::Reap { .. } => Err(Keep::WrongPermit),
+            Act::Remove(_) | Act::Reclaim { .. } => Err(Keep::WrongPermit),
         }
     }
 
@@ -278,7 +278,7 @@ impl Broker {
                 }
                 Ok(done)
             }
-            Act::Remove(_) | Act::Reclaim { .. } | Act::Reap { .. } => Ok(Err(Keep::WrongPermit)),
+            Act::Remove(_) | Act::Reclaim { .. } => Ok(Err(Keep::WrongPermit)),
         }
     }
 

@@ -9,8 +9,8 @@ use crate::trace::Decision;
 use crate::trace::figure::FROM_TRASH;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
-use holdfast_fsm::guard::{Claim, Keep};
-use holdfast_fsm::plane::SeenCursor;
+use holdfast_partitions::guard::Keep;
+use holdfast_partitions::plane::SeenCursor;
 
 /// Background work, done in passes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,16 +133,6 @@ pub enum Act {
     },
     /// Drop an accepted record.
     Discard(Accepted),
-    /// Permanently remove an entry from the trash. No broker produces it, because the production sweep
-    /// empties the trash. It remains for compatibility.
-    Reap {
-        /// Its name in the trash.
-        name: String,
-        /// The claim that justified moving it to the trash.
-        claim: Box<Claim>,
-        /// True if the entry holds replaced or discarded contents instead of a copy.
-        note: bool,
-    },
 }
 
 /// Describes the permanent removal of a trash entry.
@@ -171,7 +161,6 @@ impl Act {
                 "discard an accepted record for {} (incarnation {})",
                 accepted.topic, accepted.incarnation
             ),
-            Self::Reap { name, .. } => reaping_of(name),
         }
     }
 
@@ -186,7 +175,6 @@ impl Act {
                 format!("clean {} {} {}", link.child.name, copy.dir, link.stamp.incarnation)
             }
             Self::Discard(accepted) => format!("discard {}", accepted.sequence),
-            Self::Reap { name, .. } => format!("reap {name}"),
         }
     }
 
@@ -208,7 +196,6 @@ impl Act {
             Self::Clean { link, .. } => {
                 About::Ended { child: link.child.name.clone(), attachment: link.stamp.incarnation }
             }
-            Self::Reap { claim, .. } => About::Topic(claim.subject().name.clone()),
         }
     }
 }

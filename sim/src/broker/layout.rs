@@ -1,5 +1,5 @@
 //! The broker's files, which are stored next to the stamp in each directory of the partition
-//! storage (`holdfast_fsm::plane`).
+//! storage (`holdfast_partitions::plane`).
 //!
 //! A copy contains `log` and `whose`. The latter names the topic, incarnation and partition, so
 //! that the ledger can read the disk of a stopped node. Without the guard, a copy also contains the
@@ -9,9 +9,9 @@
 use super::ledger::Place;
 use super::meta::Link;
 use super::records::{self, Record};
-use holdfast_fsm::plane::DATA_DIR;
 use holdfast_log::disk::Disk;
 use holdfast_log::mem_disk::MemDisk;
+use holdfast_partitions::plane::DATA_DIR;
 use std::io;
 
 /// A partition copy that is not in the trash.

@@ -9,8 +9,7 @@ use holdfast_controller::reaping::{Cleared, Reaping, ScanDirectories};
 use holdfast_controller::records::{Kept, Rules};
 use holdfast_controller::{Action, Context, Duty, Event, Observation, Proposal};
 use holdfast_fsm::Command;
-use holdfast_fsm::clearing::Clearing;
-use holdfast_fsm::command::kind;
+use holdfast_partitions::clearing::Clearing;
 use std::io;
 
 /// The duty, with the rule that the scenario wants.
@@ -91,9 +90,8 @@ impl Broker {
             is_leader: status.role == RoleKind::Leader,
             leader_since: None,
             is_ready: status.not_ready.is_none(),
-            is_fenced: status.held.is_some(),
+            is_fenced: status.fenced.is_some(),
             applied: status.applied.last,
-            supported_type: kind::NEWEST,
             membership: status.membership.clone(),
             progress: Vec::new(),
             accepted: Vec::new(),

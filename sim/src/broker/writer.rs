@@ -5,9 +5,9 @@ use super::io::BrokerEffect;
 use super::layout;
 use super::ledger::Place;
 use super::records::{self, RECORD, Record};
-use holdfast_fsm::plane::Entered;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::MemFile;
+use holdfast_partitions::plane::Entered;
 use std::io;
 
 /// A write that has opened the log but written nothing yet.

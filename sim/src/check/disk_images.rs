@@ -24,9 +24,9 @@ pub struct Image {
     /// Its hard state.
     pub hard: HardState,
     /// Corrupt entries.
-    pub holes: BTreeSet<Index>,
+    pub corrupt: BTreeSet<Index>,
     /// The member is fenced, because its term, vote or last entry cannot be verified.
-    pub held: bool,
+    pub fenced: bool,
 }
 
 impl Image {
@@ -47,8 +47,8 @@ impl Image {
     /// Recovery fails for another reason.
     pub fn of_damaged(who: &str, disk: &MemDisk) -> Result<Self, Violation> {
         match Self::recover(disk) {
-            Err(LogFault::Held { .. } | LogFault::Refused(_)) => {
-                Ok(Self { held: true, ..Self::default() })
+            Err(LogFault::Fenced { .. } | LogFault::Refused(_)) => {
+                Ok(Self { fenced: true, ..Self::default() })
             }
             Ok(image) => Ok(image),
             Err(_) => Self::of(who, disk),
@@ -60,13 +60,13 @@ impl Image {
         Ok(Self {
             log: Shadow::of(&recovered),
             hard: recovered.hard,
-            holes: recovered.holes.iter().map(|hole| hole.index).collect(),
-            held: recovered.held.is_some(),
+            corrupt: recovered.corrupt.iter().map(|hole| hole.index).collect(),
+            fenced: recovered.fenced.is_some(),
         })
     }
 
     fn holds(&self, id: LogId) -> bool {
-        let intact = !self.held && !self.holes.contains(&id.index);
+        let intact = !self.fenced && !self.corrupt.contains(&id.index);
         intact && (id.index < self.log.base().index || self.log.at(id.index) == Some(id))
     }
 }
@@ -84,11 +84,11 @@ pub fn check_damaged(
     ground: &GroundTruth,
     committed: &Committed,
 ) -> Verdict {
-    if image.held {
+    if image.fenced {
         return Ok(());
     }
     let reach = ground.last().index.min(committed.last().index);
-    let is_intact = |id: &LogId| !image.holes.contains(&id.index);
+    let is_intact = |id: &LogId| !image.corrupt.contains(&id.index);
     if let Some(id) = committed.at(reach).filter(is_intact) {
         let holds = image.holds(id);
         if ground.holds(id) && !holds {

@@ -30,14 +30,16 @@ pub fn check(
 ) -> Verdict {
     let vote = |term, candidate| {
         let promised = HardState { term, voted_for: Some(candidate) };
-        if ground.hard() == promised && !ground.is_held() {
+        if ground.hard() == promised && !ground.is_fenced() {
             return Ok(());
         }
         let what = format!("{who} votes for {candidate} in term {term}");
         premature(&what, &format!("{:?}", ground.hard()))
     };
     match message {
-        Message::Vote { term: EARLY, last, .. } if ground.last() == *last && !ground.is_held() => {
+        Message::Vote { term: EARLY, last, .. }
+            if ground.last() == *last && !ground.is_fenced() =>
+        {
             Ok(())
         }
         Message::Vote { term: EARLY, last, .. } => {
@@ -138,7 +140,7 @@ mod tests {
         let mut ground = GroundTruth::default();
         ground.proved(&found);
         assert_eq!(check("n1", MemberId(4), MemberId(2), &vote, &ground), Ok(()));
-        found.held = Some("row P8".to_owned());
+        found.fenced = Some("row P8".to_owned());
         ground.proved(&found);
         assert!(check("n1", MemberId(4), MemberId(2), &vote, &ground).is_err());
     }

@@ -1,7 +1,8 @@
 //! The order of storage operations.
 //!
 //! - `compaction`: the log gives up only entries that both a published snapshot and a durable
-//!   checkpoint of the store cover. It is reset only to a published snapshot.
+//!   checkpoint of the store cover. With snapshots on demand and at least three voters, the checkpoint
+//!   alone must cover them. It is reset only to a published snapshot.
 //! - `write-errors`: a log write during which a disk operation failed is never reported as done.
 
 use super::step::{Effect, Step};
@@ -19,12 +20,13 @@ const WRITE_ERRORS: &str = "write-errors";
 pub(crate) struct Storage {
     snapshot: Index,
     pub(crate) checkpoint: Index,
+    pub(crate) has_snapshots_on_demand: bool,
 }
 
 impl Storage {
     /// Starts from the recovered snapshot and store.
     pub(crate) const fn new(snapshot: Index, checkpoint: Index) -> Self {
-        Self { snapshot, checkpoint }
+        Self { snapshot, checkpoint, has_snapshots_on_demand: false }
     }
 
     /// Records a finished job. `failed` is true if one of its disk operations failed.
@@ -51,12 +53,17 @@ impl Storage {
     }
 
     pub(super) fn check(&self, step: &Step<'_, impl StateMachine>) -> Verdict {
-        let Self { snapshot, checkpoint } = *self;
+        let Self { snapshot, checkpoint, has_snapshots_on_demand } = *self;
+        // With fewer voters, no majority could replace a corrupt store.
+        let has_peers = step.memberships.iter().all(|membership| membership.voters.len() >= 3);
+        let covered = if has_snapshots_on_demand && has_peers {
+            checkpoint
+        } else {
+            snapshot.min(checkpoint)
+        };
         for effect in step.effects {
             let (through, limit) = match effect {
-                Effect::Run(Job::Log(LogJob::Compact { through })) => {
-                    (*through, snapshot.min(checkpoint))
-                }
+                Effect::Run(Job::Log(LogJob::Compact { through })) => (*through, covered),
                 Effect::Run(Job::Log(LogJob::Reset { to })) => (to.last.index, snapshot),
                 _ => continue,
             };

@@ -16,7 +16,7 @@ pub struct Fact {
     /// Its process is running and not paused.
     pub runs: bool,
     /// It is fenced, or refused to start because of corruption.
-    pub held: bool,
+    pub fenced: bool,
     /// Its disk accepts writes.
     pub has_space: bool,
     /// It durably has all committed entries, counting corrupt ones.
@@ -35,7 +35,7 @@ pub struct Fact {
 impl Fact {
     /// True if it can take part in a majority.
     const fn can_vote(&self) -> bool {
-        self.runs && self.has_space && !self.held
+        self.runs && self.has_space && !self.fenced
     }
 
     /// True if it has an intact copy of this entry.
@@ -114,7 +114,7 @@ pub fn blame(voters: &[Fact], halves: &[Vec<usize>]) -> Blame {
 fn too_few(voters: &[Fact], half: &[usize]) -> String {
     let unable = half.iter().map(|v| &voters[*v]).filter(|voter| !voter.can_vote());
     let why = unable.map(|voter| {
-        let what = match (voter.held, voter.runs) {
+        let what = match (voter.fenced, voter.runs) {
             (true, _) => "is fenced",
             (false, true) => "has no disk space",
             (false, false) => "is down",
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn fencing_and_unrepairable_corruption_explain_a_stall() {
         let mut three = voters(3);
-        three[2].held = true;
+        three[2].fenced = true;
         assert!(!excused(&three), "two of three suffice");
         three[0].damaged = [4, 6].into();
         assert!(excused(&three), "no peer has what n1 lost");
@@ -190,7 +190,7 @@ mod tests {
         three[1].damaged = [6].into();
         assert!(excused(&three), "both have lost entry 6");
         three[1].damaged.clear();
-        three[1].held = true;
+        three[1].fenced = true;
         let Blame::Faults(why) = blame(&three) else { panic!("one of three cannot") };
         assert!(why.contains("n2 is fenced, n3 is fenced"), "{why}");
     }

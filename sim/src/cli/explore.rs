@@ -94,7 +94,7 @@ impl Explore {
         };
         let begun = Instant::now();
         let mut last = begun;
-        let report = explore::explore_changes(&bounds, &changes, &mut |so_far, waiting| {
+        let report = explore::explore(&bounds, &changes, &mut |so_far, waiting| {
             if last.elapsed().as_secs() >= 2 {
                 last = Instant::now();
                 let (depth, distinct) = (so_far.depth, so_far.distinct);

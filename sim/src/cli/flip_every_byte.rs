@@ -91,7 +91,7 @@ impl FlipEveryByte {
             "files": bench.files().len(), "bytes": bench.places(), "entries": entries,
             "acknowledged": acked, "stride": self.stride, "flips": report.flips(),
             "harmless": report.of(Ending::Harmless), "repaired": report.of(Ending::Repaired),
-            "held": report.of(Ending::Held), "refused": report.of(Ending::Refused),
+            "held": report.of(Ending::Fenced), "refused": report.of(Ending::Refused),
             "violations": broken, "wall_seconds": wall,
         });
         format!("{object}\n")
@@ -109,7 +109,7 @@ fn as_text(bench: &Bench, report: &Report, wall: f64) -> String {
         format!("flips     {:>9}   {wall:.1} s", report.flips()),
         format!("harmless  {:>9}", report.of(Ending::Harmless)),
         format!("repaired  {:>9}", report.of(Ending::Repaired)),
-        format!("fenced    {:>9}", report.of(Ending::Held)),
+        format!("fenced    {:>9}", report.of(Ending::Fenced)),
         format!("refused   {:>9}", report.of(Ending::Refused)),
     ];
     lines.push(match report.violations.len() {

@@ -49,7 +49,7 @@ mod tests {
             ["0", "90", "90s", "5m", "2h"].map(parse_seconds),
             [0, 90, 90, 300, 7200].map(Ok)
         );
-        for bad in ["", "s", "5ms", "1.5m", "-1", "18446744073709551615h"] {
+        for bad in ["", "s", "5ms", "5M", "-1", "18446744073709551615h"] {
             assert!(parse_seconds(bad).is_err(), "{bad}");
         }
         assert!(parse_positive_seconds("0m").is_err());

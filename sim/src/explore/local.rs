@@ -244,7 +244,7 @@ impl Local {
         self.mirror = self.image.clone();
         self.step(Input::PersistFailed { at, fault }, output)?;
         let (last, hard) = (self.image.last(), self.image.hard);
-        self.step(Input::Reopened { last, hard, holes: Vec::new() }, output)
+        self.step(Input::Reopened { last, hard, corrupt: Vec::new() }, output)
     }
 
     /// Compacts the committed entries into a snapshot.

@@ -88,20 +88,13 @@ pub struct Found {
     pub path: Vec<String>,
 }
 
-/// Searches a cluster with fixed voters. Before each depth is expanded, `progress` is called with
-/// the number of states at that depth.
+/// Searches a cluster whose leaders may start these membership changes. Before each depth is expanded, `progress` is
+/// called with the number of states at that depth.
 ///
 /// # Panics
-/// If a bound is out of range (at most 15 for counts, and 1 to 5 members).
-pub fn explore(bounds: &Bounds, progress: &mut dyn FnMut(&Report, usize)) -> Report {
-    explore_changes(bounds, &Changes::default(), progress)
-}
-
-/// Like [`explore`], with membership changes.
-///
-/// # Panics
-/// Like [`explore`], and if there are more voters and learners than members.
-pub fn explore_changes(
+/// If a bound is out of range (at most 15 for counts, and 1 to 5 members), or if there are more voters and learners than
+/// members.
+pub fn explore(
     bounds: &Bounds,
     changes: &Changes,
     progress: &mut dyn FnMut(&Report, usize),

@@ -7,7 +7,7 @@ pub(super) fn small() -> Bounds {
 }
 
 pub(super) fn run(bounds: &Bounds) -> Report {
-    explore(bounds, &mut |_, _| {})
+    explore(bounds, &Changes::default(), &mut |_, _| {})
 }
 
 /// Three voters and one membership change, with no machine to add.

@@ -4,11 +4,16 @@ use super::Harness;
 use super::erased::{self, AnyHarness};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::application::{Application, RequestId};
-use holdfast_durable::internal::{self, Announcement, Gate, Reading, decode_command, encode_named};
+use holdfast_durable::internal::{
+    self, Announcement, Examiner, Gate, Reading, Report, decide, decode_command, encode_named,
+};
 use holdfast_durable::protocol::Protocol;
 use holdfast_durable::{Durable, View, decode_reply};
 use holdfast_log::MemDisk;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -26,7 +31,9 @@ where
     type State = A;
 
     fn open(&self, disk: MemDisk) -> Result<Self::Machine, StoreFault> {
-        Durable::open(disk)
+        let machine = Durable::open(disk.clone())?;
+        attach(machine.view().examiner(), &disk)?;
+        Ok(machine)
     }
 
     fn state(&self, view: &View<A>) -> Result<A, StoreFault> {
@@ -44,6 +51,16 @@ where
     fn is_command(&self, entry: &[u8]) -> bool {
         decode_command::<A>(entry).is_some()
     }
+
+    fn examiner(&self, view: &View<A>) -> Option<Examiner> {
+        Some(view.examiner().clone())
+    }
+}
+
+/// Makes a machine take part in comparisons, as a host does. It hashes at once, so that a run stays on one thread.
+pub(super) fn attach(examiner: &Examiner, disk: &MemDisk) -> Result<(), StoreFault> {
+    // Only a host acts on the doubt after a restart, so the machine may count as new.
+    examiner.attach(disk, true, |_, job| job())
 }
 
 pub(super) fn encode<A: Protocol<Command: Debug>>(command: &A::Command, request_id: u128) -> Bytes {
@@ -86,12 +103,14 @@ pub(super) struct Proposal {
 /// What a host knows after a barrier: its state, and each member's last announcement.
 pub(super) type Knowledge = (erased::View, Vec<(String, Option<Announcement>)>);
 
+/// Asks the members for their hashes at an entry.
+pub(super) type Reports<'a> = dyn Fn(Index) -> BTreeMap<MemberId, Report> + 'a;
+
 /// An entry that a host proposes on its own.
 #[derive(Copy, Clone, Debug)]
 pub(crate) enum Duty {
     Upgrade,
     Capture,
-    Compare,
 }
 
 /// One version of an application.
@@ -118,6 +137,8 @@ pub(super) trait Release: AnyHarness {
     ) -> Option<Proposal>;
     /// Returns `None` if the entry is not due, or the version gate rejects it.
     fn perform(&self, known: Knowledge, duty: Duty, nonce: u128) -> Option<Bytes>;
+    /// The verdict on the last capture, if the members' `reports` on it decide one.
+    fn verdict(&self, known: Knowledge, reports: &Reports<'_>) -> Option<Bytes>;
 }
 
 impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
@@ -173,7 +194,17 @@ impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
         match duty {
             Duty::Upgrade => Gate::new(view, members).preparation(nonce).ok()?,
             Duty::Capture => Gate::new(view, members).capture(nonce).ok(),
-            Duty::Compare => view.comparison(nonce),
         }
+    }
+
+    fn verdict(&self, known: Knowledge, reports: &Reports<'_>) -> Option<Bytes> {
+        let (view, members) = known;
+        let view: &View<A> = view.typed();
+        if !Gate::new(view, members).allows_verdicts() {
+            return None;
+        }
+        let at = view.summary().captured_at;
+        let decided = decide(&view.membership(), &reports(at), false)?;
+        Some(internal::verdict(at, decided))
     }
 }

@@ -80,7 +80,9 @@ fn numbers(value: &impl Debug) -> Vec<u128> {
 pub(super) fn contrast(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> String {
     let (a, b) = (format!("{:?}", one.1), format!("{:?}", other.1));
     if a == b {
-        return format!("\n  both print as {a}\n  but their digests differ, or `==` is false");
+        return format!(
+            "\n  both print as {a}\n  but their digests or hashes differ, or `==` is false"
+        );
     }
     let is_same = |(a, b): &(char, char)| a == b;
     let start = a.chars().zip(b.chars()).take_while(is_same).count();

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_consensus::{Entries, Index, SnapshotMeta};
+use holdfast_durable::internal::Examiner;
 use holdfast_log::MemDisk;
 use std::any::Any;
 use std::fmt::Debug;
@@ -42,6 +43,7 @@ pub(super) trait AnyHarness {
     fn encode(&self, command: &dyn Command, request_id: u128) -> Bytes;
     fn decode(&self, reply: &[u8]) -> Box<dyn Value>;
     fn is_command(&self, entry: &[u8]) -> bool;
+    fn examiner(&self, view: &View) -> Option<Examiner>;
 }
 
 impl<H: Harness> AnyHarness for H {
@@ -63,6 +65,10 @@ impl<H: Harness> AnyHarness for H {
 
     fn is_command(&self, entry: &[u8]) -> bool {
         Harness::is_command(self, entry)
+    }
+
+    fn examiner(&self, view: &View) -> Option<Examiner> {
+        Harness::examiner(self, view.typed())
     }
 }
 

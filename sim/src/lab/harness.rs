@@ -4,6 +4,7 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_durable::internal::Examiner;
 use holdfast_log::MemDisk;
 use std::fmt::Debug;
 
@@ -44,6 +45,12 @@ pub trait Harness: 'static {
     #[doc(hidden)]
     fn is_command(&self, _entry: &[u8]) -> bool {
         true
+    }
+
+    /// The machine's part of the comparisons, if a host would run any.
+    #[doc(hidden)]
+    fn examiner(&self, _view: &<Self::Machine as StateMachine>::View) -> Option<Examiner> {
+        None
     }
 }
 

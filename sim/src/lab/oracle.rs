@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::fmt::Debug;
 use std::rc::Rc;
 
-const EQUAL: &str = "equal-states";
+pub(super) const EQUAL: &str = "equal-states";
 /// Characters of a command or a reply in the list of commands.
 const LISTED: usize = 200;
 /// The twin goes through a snapshot and a power loss at this interval of entries.

@@ -26,6 +26,8 @@ pub(super) struct Observation {
     /// The encoded reply.
     pub(super) result: Option<Bytes>,
     pub(super) digest: u128,
+    /// The last capture at which it has hashed its state, and that hash.
+    pub(super) hash: Option<(Index, u64)>,
 }
 
 impl Observation {
@@ -33,7 +35,14 @@ impl Observation {
         let replies = self.reply.as_deref().zip(other.reply.as_deref());
         self.state.equals(&*other.state)
             && self.digest == other.digest
+            && self.hashes_alike(other)
             && replies.is_none_or(|(a, b)| a.equals(b))
+    }
+
+    /// False if both have hashed their states at the same entry, with different results.
+    pub(super) fn hashes_alike(&self, other: &Self) -> bool {
+        let hashes = self.hash.zip(other.hash);
+        hashes.is_none_or(|((at, hash), (other_at, other))| at != other_at || hash == other)
     }
 }
 
@@ -73,8 +82,11 @@ impl Instance {
     }
 
     pub(super) fn observe(&self) -> Result<Observation, Violation> {
-        let state = self.harness.state(&self.machine.view()).map_err(failed(CONTRACT, "state"))?;
-        Ok(Observation { state, reply: None, result: None, digest: self.machine.applied().digest })
+        let view = self.machine.view();
+        let state = self.harness.state(&view).map_err(failed(CONTRACT, "state"))?;
+        let digest = self.machine.applied().digest;
+        let hash = self.harness.examiner(&view).and_then(|it| it.last_hash());
+        Ok(Observation { state, reply: None, result: None, digest, hash })
     }
 
     pub(super) fn apply(&mut self, entry: &Entry) -> Result<Observation, Violation> {

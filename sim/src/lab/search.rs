@@ -122,6 +122,7 @@ impl Search {
             report.seeds += 1;
             report.commands += transcript.counts.commands;
             report.retries += transcript.counts.retries;
+            report.verdicts += transcript.counts.verdicts;
             report.upgrades += transcript.counts.upgrades;
             report.held_back += transcript.counts.held_back;
             report.reads += summary.reads;

@@ -38,6 +38,8 @@ pub struct Report {
     pub snapshots: u64,
     /// Committed retries that got the first reply instead of being executed again.
     pub retries: u64,
+    /// Comparisons of the states that have ended in a committed verdict.
+    pub verdicts: u64,
     /// Nodes that were upgraded.
     pub upgrades: u64,
     /// Commands that the version gate rejected.
@@ -48,8 +50,18 @@ pub struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seeds, commands, reads, crashes, snapshots, retries, upgrades, held_back, hash } =
-            self;
+        let Self {
+            seeds,
+            commands,
+            reads,
+            crashes,
+            snapshots,
+            retries,
+            upgrades,
+            held_back,
+            hash,
+            ..
+        } = self;
         write!(
             f,
             "{seeds} seeds passed: {commands} commands, {retries} retries, {reads} reads, \

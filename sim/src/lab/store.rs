@@ -4,8 +4,9 @@ use super::app::{self, Hosted};
 use super::{Harness, Random, Simulation};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::View;
-use holdfast_durable::internal::{StoreMachine, decode_command};
+use holdfast_durable::internal::{Examiner, StoreMachine, decode_command};
 use holdfast_durable::store::{self, OnDisk, RealDisk, Store};
 use holdfast_log::MemDisk;
 use std::convert::Infallible;
@@ -44,7 +45,9 @@ where
     type State = T;
 
     fn open(&self, disk: MemDisk) -> Result<Self::Machine, StoreFault> {
-        StoreMachine::open(&RealDisk::simulated("", disk)).map_err(|advised| advised.error)
+        let machine = StoreMachine::open(&RealDisk::simulated("", disk.clone()))?;
+        app::attach(machine.view().examiner(), &disk)?;
+        Ok(machine)
     }
 
     fn state(&self, view: &View<OnDisk<S>>) -> Result<T, StoreFault> {
@@ -66,6 +69,10 @@ where
 
     fn is_command(&self, entry: &[u8]) -> bool {
         decode_command::<OnDisk<S>>(entry).is_some()
+    }
+
+    fn examiner(&self, view: &View<OnDisk<S>>) -> Option<Examiner> {
+        Some(view.examiner().clone())
     }
 }
 

@@ -5,7 +5,7 @@ use super::app::{Duty, Knowledge, Release};
 use super::command_log::CommandLog;
 use super::diagnosis::contrast;
 use super::erased::{AnyHarness, AnyWorkload, Command, Machine, Value, View};
-use super::oracle::{After, Oracle, Transcript};
+use super::oracle::{After, EQUAL, Oracle, Transcript};
 use super::reference::{CONTRACT, NOT_ATOMIC, Observation};
 use super::upgrade::Upgrade;
 use crate::check::{Verdict, Violation};
@@ -23,6 +23,7 @@ use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, Entry, Index, LogId, MemberId, Micros, Ticket};
 use holdfast_durable::application::RequestId;
+use holdfast_durable::internal::{Finding, Progress, Report};
 use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, HomeOptions, MemDisk};
 use std::cell::RefCell;
@@ -55,13 +56,14 @@ pub(super) struct Specification {
     pub(super) new_model: Option<Box<dyn Fn() -> Box<Model>>>,
 }
 
-/// What a client does. It also stands in for the host, which proposes the last two kinds.
+/// What a client does. It also stands in for the host, which proposes the last three kinds.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Read,
     Command(Rc<dyn Command>, Option<RequestId>),
     Initial,
     Host(Duty),
+    Verdict,
 }
 
 /// An entry that was proposed.
@@ -69,6 +71,7 @@ enum Sent {
     Command { command: Rc<dyn Command>, once: Option<(RequestId, Duration)> },
     Initial,
     Upgrade,
+    Verdict,
 }
 
 /// The state of one run.
@@ -154,6 +157,17 @@ impl Embedded {
         self.release_of(node)?.perform(self.knowledge(node, member), duty, nonce)
     }
 
+    /// Decides the last comparison as this node's host would. A member that is down or has no hash abstains.
+    fn verdict(&self, node: usize, nodes: &[NodeOf<Self>]) -> Option<Bytes> {
+        let report = |peer: usize, at: Index| {
+            let examiner = self.oracle_of(peer).harness.examiner(&nodes[peer].process()?.view)?;
+            let Progress::Done(Ok(hash)) = examiner.progress(at) else { return None };
+            Some((nodes[peer].member, Report { hash, is_witness: examiner.is_witness() }))
+        };
+        let reports = |at| (0..nodes.len()).filter_map(|peer| report(peer, at)).collect();
+        self.release_of(node)?.verdict(self.knowledge(node, nodes[node].member), &reports)
+    }
+
     /// True if a running member would propose the end of the rolling upgrade.
     fn is_upgrade_due(&self, nodes: &[NodeOf<Self>]) -> bool {
         let Some(upgrade) = &self.upgrade else { return false };
@@ -184,6 +198,7 @@ impl Embedded {
                 typed = Some(Rc::clone(command));
             }
             Some(Sent::Initial) => self.initial = self.initial.or(Some(index)),
+            Some(Sent::Verdict) => self.oracle.transcript.counts.verdicts += 1,
             Some(Sent::Upgrade) | None => {}
         }
         if let Some(upgrade) = &mut self.upgrade {
@@ -316,8 +331,16 @@ fn check_replica(
         )),
     };
     let Some(state) = read(&process.machine.view(), "a new view")? else { return Ok(()) };
-    let seen = Observation { state, reply: None, result: None, digest: applied.digest };
+    let examiner = harness.examiner(&process.view);
+    let hash = examiner.as_ref().and_then(|it| it.last_hash());
+    let seen = Observation { state, reply: None, result: None, digest: applied.digest, hash };
     oracle.compare(who, applied.last.index, &seen, after)?;
+    if let Some(Finding::Diverged(why) | Finding::Disputed(why)) =
+        examiner.and_then(|it| it.finding())
+    {
+        oracle.rule_out_nondeterminism()?;
+        return Err(Violation::new(EQUAL, format!("{who} would stop serving: {why}")));
+    }
     let Some(old) =
         read(&process.view, "the view from startup")?.filter(|old| !old.equals(&*seen.state))
     else {
@@ -499,7 +522,7 @@ impl Subject for Embedded {
                 Some(Operation::Command(subject.workload.command(&mut random), id))
             }
             "capture" => Some(Operation::Host(Duty::Capture)),
-            "compare" => Some(Operation::Host(Duty::Compare)),
+            "compare" => Some(Operation::Verdict),
             _ => Some(Operation::Read),
         }
     }
@@ -532,6 +555,13 @@ impl Subject for Embedded {
                 let entry = subject.perform(node, world.nodes[node].member, *duty, nonce);
                 let upgrade = entry.clone().filter(|_| matches!(duty, Duty::Upgrade));
                 subject.sent.extend(upgrade.map(|entry| (entry, Sent::Upgrade)));
+                entry
+            }
+            Operation::Verdict => {
+                // A verdict has no nonce of its own.
+                unique = false;
+                let entry = subject.verdict(node, &world.nodes);
+                subject.sent.extend(entry.clone().map(|entry| (entry, Sent::Verdict)));
                 entry
             }
         };

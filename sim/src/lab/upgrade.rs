@@ -112,7 +112,7 @@ impl Upgrade {
         expected.digest = found.digest;
         expected.reply = old.result.as_ref().map(|result| new.harness.decode(result));
         let (cause, values) = match expected.equals(found) {
-            true if old.digest == found.digest => return Ok(()),
+            true if old.digest == found.digest && old.hashes_alike(found) => return Ok(()),
             true => (HASH, format!("\n  old  {:?}\n  new  {:?}", old.state, found.state)),
             false => (APPLY, contrast(("old", old), ("new", found))),
         };

@@ -12,8 +12,6 @@
 //! - `test PACKAGE WORDS...`: a package's tests, for a check that is backed by a second one, so
 //!   that no schedule exposes its removal. The properties are the names of the tests that must
 //!   fail.
-//!
-//! A header may list former names (`formerly`), which still select the mutant.
 
 pub mod hunter;
 pub mod patch;
@@ -124,8 +122,6 @@ impl Mutant {
 
 /// Fields that every header has.
 const FIELDS: [&str; 4] = ["source", "property", "detect", "what"];
-/// The field that lists earlier names, separated by commas.
-const FORMERLY: &str = "formerly";
 
 /// Splits a file into its header and its diff.
 ///
@@ -135,22 +131,11 @@ pub fn split(text: &str) -> Result<(&str, &str), String> {
     Ok(text.split_at(text.find("--- ").ok_or("the patch has no diff")?))
 }
 
-/// Returns the former names listed in a mutant's header.
-///
-/// # Errors
-/// A description of the invalid part of the header.
-pub fn former_names(text: &str) -> Result<Vec<String>, String> {
-    let names = fields_of(split(text)?.0)?.remove(FORMERLY).unwrap_or_default();
-    let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
-    Ok(names.map(str::to_owned).collect())
-}
-
 fn fields_of(head: &str) -> Result<BTreeMap<&str, String>, String> {
     let mut fields: BTreeMap<&str, String> = BTreeMap::new();
     let mut last = None;
     for line in head.lines().filter(|line| !line.trim().is_empty()) {
-        let known = |key: &str| FIELDS.contains(&key) || key == FORMERLY;
-        let field = line.split_once(": ").filter(|(key, _)| known(key));
+        let field = line.split_once(": ").filter(|(key, _)| FIELDS.contains(key));
         match (field, last) {
             (Some((key, value)), _) => {
                 fields.insert(key, value.trim().to_owned());
@@ -250,18 +235,6 @@ mod tests {
         assert_eq!(mutant.detect.simulator(), "holdfast-sim-node");
         let hinted = Mutant::without_hints("x", TEXT).expect("a diff");
         assert_eq!(Ok(hinted), Mutant::without_hints("x", &file("x")));
-    }
-
-    #[test]
-    fn former_names_are_optional() {
-        assert_eq!(former_names(TEXT), Ok(vec![]));
-        let renamed = format!("formerly: b02-vote, forgets-its-vote\n{TEXT}");
-        assert_eq!(
-            former_names(&renamed),
-            Ok(vec!["b02-vote".to_owned(), "forgets-its-vote".to_owned()])
-        );
-        assert_eq!(Mutant::read("x", &renamed), Mutant::read("x", TEXT), "nothing else changes");
-        assert!(former_names("formerly: b02-vote\n").is_err(), "no diff");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::run::{Run, catch_violation};
 use crate::tape::{Tape, audit::is_recorded};
 use crate::trace::Recording;
 use holdfast_consensus::Micros;
+use holdfast_log::disk::text::decode;
 pub use pages::static_tours;
 pub(crate) use plan::is_session;
 pub use plan::{Action, Move, Plan};
@@ -117,8 +118,8 @@ fn save_without_hash(plan: &Plan) -> Result<Response, String> {
 }
 
 fn open(body: &[u8]) -> Result<Response, String> {
-    let (tape, lines) =
-        Tape::parse_lines(&String::from_utf8_lossy(body)).map_err(|e| e.to_string())?;
+    let text = decode(body).map_err(|why| format!("the tape {why}"))?;
+    let (tape, lines) = Tape::parse_lines(&text).map_err(|e| e.to_string())?;
     if !is_session(&tape) {
         return Err("this tape was not saved by the playground; see it with `holdfast-sim replay FILE --trace run.html`".to_owned());
     }

@@ -13,8 +13,8 @@ use crate::broker::{Mode, io};
 use crate::check::{Verdict, Violation};
 use crate::world::World;
 use holdfast_consensus::Micros;
-use holdfast_fsm::plane::DATA_DIR;
 use holdfast_log::Disk;
+use holdfast_partitions::plane::DATA_DIR;
 
 /// The name of this property.
 const PROPERTY: &str = "guard-liveness";

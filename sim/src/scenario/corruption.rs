@@ -65,7 +65,7 @@ fn corrupt_identity(driver: &mut ScenarioDriver, node: usize, index: u64) -> Ver
         driver.world.flip(node, &file, at, 3)?;
     }
     let report = inspect::verify(&driver.world.disk(node)).map_err(unreadable)?;
-    if !report.holes.iter().any(|hole| hole.index.0 == index && hole.term.is_none()) {
+    if !report.corrupt.iter().any(|entry| entry.index.0 == index && entry.term.is_none()) {
         return Err(off_plot(format!("entry {index} can still be identified: {report:?}")));
     }
     driver.tell_of(node, format!("has lost entry {index} and the metadata that identifies it"));
@@ -275,9 +275,9 @@ pub(super) fn scrub(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.run_for(SECOND)?;
     corrupt_entries(driver, B, &[5, 9])?;
     driver.world.run_for(30 * SECOND)?;
-    require(driver, "scrub-off", |holes, status| {
+    require(driver, "scrub-off", |corrupt, status| {
         let seen = status.is_some_and(|s| s.damaged.is_some());
-        holes == [Index(5), Index(9)] && !seen
+        corrupt == [Index(5), Index(9)] && !seen
     })?;
     driver.tell(
         "without scrubbing, the corruption goes unnoticed: two entries would be missing at \
@@ -301,13 +301,13 @@ fn require(
 ) -> Verdict {
     let unreadable = |e| off_plot(format!("cannot inspect the log: {e}"));
     let report = inspect::verify(&driver.world.disk(B)).map_err(unreadable)?;
-    let holes: Vec<Index> = report.holes.iter().map(|hole| hole.index).collect();
+    let corrupt: Vec<Index> = report.corrupt.iter().map(|entry| entry.index).collect();
     let status = driver.world.status(B);
-    if is_expected(&holes, status.as_ref()) {
+    if is_expected(&corrupt, status.as_ref()) {
         return Ok(());
     }
     let known = status.and_then(|status| status.damaged);
-    Err(Violation::new(property, format!("missing on disk: {holes:?}; known: {known:?}")))
+    Err(Violation::new(property, format!("missing on disk: {corrupt:?}; known: {known:?}")))
 }
 
 /// Requires that B detects its corrupt entries and repairs them.
@@ -318,7 +318,7 @@ fn require_scrub_repair(driver: &mut ScenarioDriver) -> Verdict {
         return require(driver, "scrub-on", |_, _| false);
     }
     require_repaired(driver)?;
-    require(driver, "scrub-on", |holes, _| holes.is_empty())
+    require(driver, "scrub-on", |corrupt, _| corrupt.is_empty())
 }
 
 /// The negative control of the scrub scenario: it expects a repair with scrubbing off, and must fail.

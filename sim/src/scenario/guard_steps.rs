@@ -10,8 +10,8 @@ use super::variants::orders;
 use crate::check::{Verdict, Violation};
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::guard::Claim;
-use holdfast_fsm::guard::inquiry::Question;
+use holdfast_partitions::guard::Claim;
+use holdfast_partitions::guard::inquiry::Question;
 
 const R: usize = 0;
 const L: usize = 1;

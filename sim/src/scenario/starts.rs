@@ -8,8 +8,9 @@ use crate::world::rejected_start::Misfit;
 use holdfast_consensus::ClusterId;
 use holdfast_fsm::explain::Stage::{Home, Plane as Partitions, Store};
 use holdfast_fsm::records::VolumeId;
-use holdfast_fsm::{Metastore, PartitionStorage, StoreOptions};
+use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
+use holdfast_partitions::plane::PartitionStorage;
 use std::collections::BTreeMap;
 
 const A: usize = 0;

@@ -6,9 +6,9 @@ use super::storm;
 use crate::broker::{Mode, layout, meta};
 use crate::check::{Verdict, Violation};
 use crate::world::World;
-use holdfast_fsm::plane::DATA_DIR;
 use holdfast_fsm::records::TableId;
 use holdfast_log::Disk;
+use holdfast_partitions::plane::DATA_DIR;
 
 /// The name of this property.
 const PROPERTY: &str = "nothing-left-behind";

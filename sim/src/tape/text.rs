@@ -136,7 +136,7 @@ impl Tape {
 
     /// Also returns the line of each decision.
     pub(crate) fn parse_lines(text: &str) -> Result<(Self, Vec<usize>), BadTape> {
-        let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
+        let mut lines = text.lines().enumerate();
         let first = lines.next().map(|(_, line)| normalize(line)).unwrap_or_default();
         if first != MAGIC {
             let why = format!(

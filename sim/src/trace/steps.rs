@@ -62,7 +62,7 @@ impl Steps {
     /// Records a replica's step or startup.
     pub(super) fn add(&mut self, at: Micros, node: &NodeOf<impl Subject>, starts: bool) {
         let ground = &node.ground;
-        self.damaged |= node.damaged || node.is_held() || !ground.holes().is_empty();
+        self.damaged |= node.damaged || node.is_fenced() || !ground.corrupt().is_empty();
         if self.damaged {
             return;
         }

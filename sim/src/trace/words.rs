@@ -113,12 +113,10 @@ fn message(message: &Message, labels: &Labels) -> (&'static str, String) {
             ("Confirm", format!("{ticket} a query of {} bytes", question.len()))
         }
         Message::ConfirmReply { ticket, result } => {
-            let what = match result {
-                Ok(confirmation) => confirmed(confirmation),
-                Err(why) => why.to_string(),
-            };
+            let what = result.as_ref().map_or_else(ToString::to_string, confirmed);
             ("ConfirmReply", format!("{ticket} {what}"))
         }
+        Message::Replicated { through } => ("Replicated", format!("through {through}")),
         Message::Repair { ask, wants } => ("Repair", listed(*ask, wants, |want| want.index)),
         Message::RepairReply { ask, entries } => ("RepairReply", listed(*ask, entries, |e| e.id)),
     }

@@ -95,7 +95,7 @@ impl<S: Subject> WorldOf<S> {
             self.nodes[node].state = state;
             return Ok(());
         };
-        let (mut directory, forming) = *waiting;
+        let (mut directory, bootstrap) = *waiting;
         let formed = match step {
             Step::Wait { .. } | Step::Stranger(_) => Ok(()),
             Step::Refuse(why) => return Err(Violation::new("forming", format!("{name}: {why}"))),
@@ -108,7 +108,7 @@ impl<S: Subject> WorldOf<S> {
             }
             Step::Adopt { cluster, epoch } => {
                 self.note(Some(node), || What::life("adopts", format!("joins {cluster}")));
-                directory.join(cluster, epoch, forming.first_configuration())
+                directory.join(cluster, epoch, bootstrap.first_configuration())
             }
         };
         let seed = self.choices.bits("seed");

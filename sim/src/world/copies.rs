@@ -24,7 +24,7 @@ use crate::node;
 use crate::trace::What;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::testimony::{PeerRecord, PeerRecords, StateAtOpen, acknowledged};
+use holdfast_consensus::peer_records::{PeerRecord, PeerRecords, StateAtOpen, acknowledged};
 use holdfast_consensus::{LogId, MemberId, Recovered, Term};
 use holdfast_log::MemDisk;
 use holdfast_log::startup::Directory;
@@ -103,7 +103,7 @@ impl<S: Subject> WorldOf<S> {
         let state = &mut self.rollback_states[node];
         state.peer_records.met(hello);
         others.iter().for_each(|record| state.peer_records.learn(record));
-        let Some(process) = n.process().filter(|process| !process.held) else { return Ok(()) };
+        let Some(process) = n.process().filter(|process| !process.fenced) else { return Ok(()) };
         let core = process.replica.core();
         let now = (core.hard(), core.last());
         state.at_open.forgotten_since(&mine, now, state.highest).map_or(Ok(()), |why| {

@@ -204,12 +204,12 @@ impl<S: Subject> WorldOf<S> {
         recovered: &Recovered,
     ) -> Verdict {
         let n = &mut self.nodes[node];
-        let is_intact = recovered.holes.is_empty() && recovered.held.is_none();
+        let is_intact = recovered.corrupt.is_empty() && recovered.fenced.is_none();
         n.sick = !is_intact;
         if !is_intact && !n.damaged {
-            let what = match &recovered.held {
+            let what = match &recovered.fenced {
                 Some(why) => format!("{} is fenced: {why}", n.name),
-                None => format!("{} has lost entries: {:?}", n.name, recovered.holes),
+                None => format!("{} has lost entries: {:?}", n.name, recovered.corrupt),
             };
             return Err(Violation::new(
                 "undamaged",

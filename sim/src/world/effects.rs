@@ -251,7 +251,7 @@ impl<S: Subject> WorldOf<S> {
                     return Err(Violation::new("log-matching", what));
                 }
                 // The term of a corrupt entry may be unknown.
-                if !n.ground.holes().contains(&prev.index) {
+                if !n.ground.corrupt().contains(&prev.index) {
                     self.suite.on_entry(&n.name, prev, entry)?;
                 }
                 n.shadow.push(entry.id);
@@ -272,7 +272,7 @@ impl<S: Subject> WorldOf<S> {
                 // A repair reveals the term of a corrupt entry whose identity was unknown.
                 LogResult::Reset { .. } | LogResult::Repaired { .. } => {
                     if let Some(recovered) = n.process().map(|p| p.log.recovered()) {
-                        n.sick &= !recovered.holes.is_empty() || recovered.held.is_some();
+                        n.sick &= !recovered.corrupt.is_empty() || recovered.fenced.is_some();
                         n.shadow = crate::shadow::Shadow::of(&recovered);
                         n.ground.proved(&recovered);
                     }
@@ -378,7 +378,7 @@ impl<S: Subject> WorldOf<S> {
         // A corrupt entry of unknown identity is cut with a conflict after it, and is
         // rewritten in the same batch. The store may have applied it before the corruption.
         let last = n.process().map(|process| process.replica.core().last().index);
-        let is_rewritten = n.ground.holes().contains(&from) && last > Some(n.marks.applied());
+        let is_rewritten = n.ground.corrupt().contains(&from) && last > Some(n.marks.applied());
         match is_rewritten {
             true => n.marks.on_rewritten(&n.name, from),
             false => n.marks.on_truncated(&n.name, from),

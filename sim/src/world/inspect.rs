@@ -83,7 +83,7 @@ impl<S: Subject> WorldOf<S> {
     /// paused node is.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        let serves = |s: ReplicaStatus| s.not_ready.is_none() || s.held.is_some();
+        let serves = |s: ReplicaStatus| s.not_ready.is_none() || s.fenced.is_some();
         let ready = |node| self.status(node).is_none_or(serves);
         self.leader().is_some_and(|leader| !self.nodes[leader].paused)
             && (0..self.nodes.len()).all(|node| !self.is_member(node) || ready(node))

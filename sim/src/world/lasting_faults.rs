@@ -1,7 +1,8 @@
 //! A phase of lasting faults, during which the cluster must keep serving (`check::slow_progress`).
 //!
 //! It starts from a converged cluster. Any subset of the members then gets slow syncs, slow applying,
-//! slow or thin links, or repeated resets. Later the leader dies and an operator gives a command, in
+//! slow or thin links, or repeated resets. In some runs, a follower's log is then corrupted, and
+//! must be repaired despite those faults. Later the leader dies and an operator gives a command, in
 //! either order. Clients call only the members of the fastest majority.
 
 use super::slowness::Slowness;
@@ -29,6 +30,8 @@ const TRIPS_PER_CONNECTION: u64 = 16;
 /// The shortest stage, and the operations that each client starts in a stage without waiting.
 const STAGE_MIN: Micros = 1_500_000;
 const OPERATIONS_PER_STAGE: u64 = 5;
+/// The time for a restart, and for the pauses after repair requests that a reset has dropped.
+const REPAIR_BACKOFF: Micros = 15_000_000;
 
 /// The kinds of fault, as named on a tape.
 const KINDS: [&str; 5] = ["slow-sync", "slow-apply", "slow-links", "thin-links", "resets"];
@@ -36,6 +39,7 @@ const KINDS: [&str; 5] = ["slow-sync", "slow-apply", "slow-links", "thin-links",
 /// What happens at the start of a stage after the first.
 #[derive(Copy, Clone, Debug)]
 enum Stage {
+    Corruption,
     LeaderDies,
     Command,
 }
@@ -73,6 +77,8 @@ pub(super) struct LastingFaults {
     is_served_by: Vec<bool>,
     /// Its delay never falls, because a call may have started under a slower leader.
     bound: Bound,
+    /// The node whose log is corrupt, and since when.
+    corrupted: Option<(usize, Micros)>,
     /// The clients' quota before the phase.
     quota: u64,
 }
@@ -165,6 +171,11 @@ impl<S: Subject> WorldOf<S> {
         if self.choices.chance("death-first", 500) {
             self.lasting.stages_left.reverse();
         }
+        // It is the first stage, because a majority may not be left after the leader's death.
+        if self.choices.chance("corruption", if self.choices.plays_everything() { 700 } else { 0 })
+        {
+            self.lasting.stages_left.push(Stage::Corruption);
+        }
     }
 
     fn impose_lasting_faults(&mut self) {
@@ -182,7 +193,9 @@ impl<S: Subject> WorldOf<S> {
     }
 
     fn is_down(&self, node: usize) -> bool {
-        !self.nodes[node].is_running() || self.nodes[node].is_out_of_service()
+        !self.nodes[node].is_running()
+            || self.nodes[node].is_out_of_service()
+            || self.lasting.corrupted.is_some_and(|(corrupted, _)| corrupted == node)
     }
 
     /// Updates the bound, and the nodes that clients may call. Returns false if no majority runs.
@@ -209,6 +222,7 @@ impl<S: Subject> WorldOf<S> {
             return Ok(());
         }
         self.check_slow_progress()?;
+        self.check_repair()?;
         for node in 0..self.nodes.len() {
             if let Some((interval, at)) = &mut self.lasting.members[node].resets
                 && *at <= self.now
@@ -221,7 +235,9 @@ impl<S: Subject> WorldOf<S> {
         let (began, finished) = self.lasting.stage_began;
         // Operations that were nearly done at the start of the stage prove nothing.
         let has_served = self.clients.finished() > finished + self.setup.clients as u64;
-        if self.now < began + self.lasting.stage_length() || !has_served && !self.clients.all_idle()
+        if self.now < began + self.lasting.stage_length()
+            || !has_served && !self.clients.all_idle()
+            || self.lasting.corrupted.is_some()
         {
             return Ok(());
         }
@@ -253,6 +269,33 @@ impl<S: Subject> WorldOf<S> {
         Ok(())
     }
 
+    /// A corrupt log must be repaired, however slow its member is, unless that member is fenced.
+    fn check_repair(&mut self) -> Verdict {
+        let Some((node, since)) = self.lasting.corrupted else { return Ok(()) };
+        let n = &self.nodes[node];
+        if n.is_out_of_service() || n.is_running() && n.ground.corrupt().is_empty() {
+            self.lasting.corrupted = None;
+            return Ok(());
+        }
+        let delay = self.lasting.members.iter().map(MemberFaults::delay).max().unwrap_or(0);
+        let waited = (self.now - since).saturating_sub(REPAIR_BACKOFF);
+        Bound { delay, ..self.lasting.bound }.check(waited, || {
+            format!("the log of {} is not repaired; {}", n.name, self.describe_lasting_faults())
+        })
+    }
+
+    /// Corrupts the log of a follower that the majority can spare.
+    fn corrupt_follower(&mut self, leader: usize) -> Verdict {
+        let node = self.choices.pick("corrupted", self.nodes.len());
+        let is_spared = self.has_quorum_without(|other| other == node || self.is_down(other));
+        if node == leader || self.is_down(node) || !self.is_member(node) || !is_spared {
+            return Ok(());
+        }
+        self.lasting.corrupted = Some((node, self.now));
+        self.find_fastest_majority();
+        self.corrupt_log(node, false)
+    }
+
     fn describe_lasting_faults(&self) -> String {
         format!("{:?}; {}", self.lasting.members, self.describe_state())
     }
@@ -261,6 +304,7 @@ impl<S: Subject> WorldOf<S> {
         match (self.lasting.stages_left.pop(), self.leader()) {
             (None, _) => self.end_lasting_faults(),
             (Some(stage), None) => self.lasting.stages_left.push(stage),
+            (Some(Stage::Corruption), Some(leader)) => return self.corrupt_follower(leader),
             (Some(Stage::Command), Some(leader)) => return self.request_one_command(leader),
             (Some(Stage::LeaderDies), Some(leader)) => {
                 if self.has_quorum_without(|node| node == leader || self.is_down(node)) {

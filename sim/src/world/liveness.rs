@@ -282,11 +282,11 @@ impl<S: Subject> WorldOf<S> {
             name: node.name.clone(),
             // A process that is down without being kept down is about to start.
             runs: !node.kept_down && !node.paused,
-            held: node.is_out_of_service(),
+            fenced: node.is_out_of_service(),
             has_space: self.liveness.broken(at) != Some(Broken::Full),
             holds: node.ground.holds(committed),
             keeps: committed_range(&node.ground, committed.index),
-            damaged: node.ground.holes().iter().map(|index| index.0).collect(),
+            damaged: node.ground.corrupt().iter().map(|index| index.0).collect(),
             anchors: node.ground.anchors().iter().map(|(hole, above)| (hole.0, above.0)).collect(),
             reaches: (0..self.nodes.len()).map(|b| at == b || both(at, b)).collect(),
         };

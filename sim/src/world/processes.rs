@@ -205,7 +205,7 @@ impl<S: Subject> WorldOf<S> {
         n.answered = Answered::default();
         n.marks = Watermarks::default();
         n.marks.start(applied.last.index);
-        if recovered.held.is_some() {
+        if recovered.fenced.is_some() {
             self.summary.marks.insert("event-held");
         } else {
             n.promises.on_restart(&n.name, recovered.hard.term, recovered.last)?;
@@ -235,10 +235,10 @@ impl<S: Subject> WorldOf<S> {
         self.note(Some(node), || {
             let (hard, last) = (recovered.hard, recovered.last);
             let what = format!("runs: {}, last {last}, applied {}", hard.term, applied.last);
-            let what = match (&recovered.held, recovered.holes.len()) {
+            let what = match (&recovered.fenced, recovered.corrupt.len()) {
                 (Some(why), _) => format!("{what}; held: {why}"),
                 (None, 0) => what,
-                (None, holes) => format!("{what}; {holes} entries are corrupt"),
+                (None, corrupt) => format!("{what}; {corrupt} entries are corrupt"),
             };
             What::life("runs", what)
         });
@@ -268,7 +268,7 @@ impl<S: Subject> WorldOf<S> {
         let mut prev = recovered.base;
         while prev.index < recovered.last.index {
             let next = prev.index.next();
-            if corrupt_at(&recovered.holes, next).is_some() {
+            if corrupt_at(&recovered.corrupt, next).is_some() {
                 let term = recovered.term_at(next);
                 prev = LogId { term: term.unwrap_or(prev.term), index: next };
                 continue;

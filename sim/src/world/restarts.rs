@@ -19,7 +19,7 @@ impl<S: Subject> WorldOf<S> {
     ) -> Verdict {
         let (n, counts) = (&self.nodes[node], self.nodes[node].disk.counts());
         // A script may change any file, and a failed operation may lead to a rebuild of the store.
-        if self.setup.clients == 0 || n.damaged || recovered.held.is_some() || counts.failed > 0 {
+        if self.setup.clients == 0 || n.damaged || recovered.fenced.is_some() || counts.failed > 0 {
             return Ok(());
         }
         let (reported, applied) =

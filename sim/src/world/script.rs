@@ -354,7 +354,7 @@ impl Script {
     }
 
     /// Makes each kilobyte in this direction take `pace`, and adds a latency.
-    pub(crate) fn throttle(&mut self, from: usize, to: usize, pace: Micros, latency: Micros) {
+    pub fn throttle(&mut self, from: usize, to: usize, pace: Micros, latency: Micros) {
         self.world.network.link(from, to).throttle(pace, latency);
     }
 

@@ -34,6 +34,7 @@ impl<S: Subject> WorldOf<S> {
         let mut checkers = StepCheckers::default();
         let snapshot = recovered.snapshot.as_ref().map_or(Index(0), |meta| meta.last.index);
         checkers.storage = Storage::new(snapshot, applied.durable.index);
+        checkers.storage.has_snapshots_on_demand = self.has_snapshots_on_demand;
         let old = std::mem::take(&mut self.audits[node]);
         if old.member == n.member {
             let (at, local_now) = old.stepped;

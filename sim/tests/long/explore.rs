@@ -3,7 +3,7 @@
 #[path = "../../src/explore/test_bounds.rs"]
 mod test_bounds;
 
-use holdfast_sim::explore::{Bounds, Changes, Report, explore, explore_changes};
+use holdfast_sim::explore::{Bounds, Changes, Report, explore};
 use test_bounds::{joining, leaving, run, small};
 
 #[test]
@@ -31,7 +31,7 @@ fn reads_cover_earlier_commits() {
 #[test]
 fn membership_changes_are_safe() {
     for (bounds, changes) in [leaving(), joining()] {
-        let report = explore_changes(&bounds, &changes, &mut |_, _| {});
+        let report = explore(&bounds, &changes, &mut |_, _| {});
         assert!(report.complete && report.found.is_none(), "{report:?}");
         assert!(report.distinct > 500, "{report:?}");
     }
@@ -42,8 +42,7 @@ fn membership_changes_are_safe_with_snapshots_and_transfers() {
     let (bounds, mut changes) = leaving();
     changes.transfers = 1;
     changes.snapshots = 1;
-    let report =
-        explore_changes(&Bounds { crashes: 0, lapses: 1, ..bounds }, &changes, &mut |_, _| {});
+    let report = explore(&Bounds { crashes: 0, lapses: 1, ..bounds }, &changes, &mut |_, _| {});
     assert!(report.complete && report.found.is_none(), "{report:?}");
 }
 
@@ -54,7 +53,7 @@ fn transfers_after_stalls_are_safe_with_a_read() {
     let bounds = Bounds { crashes: 0, lapses: 0, entries: 1, reads: 1, ..bounds };
     let mut search = |stalls| {
         changes.stalls = stalls;
-        explore_changes(&bounds, &changes, &mut |_, _| {})
+        explore(&bounds, &changes, &mut |_, _| {})
     };
     let report = search(2);
     assert!(report.complete && report.found.is_none(), "{report:?}");
@@ -65,6 +64,6 @@ fn transfers_after_stalls_are_safe_with_a_read() {
 fn removed_leader_may_lead_until_its_transfer() {
     let (bounds, changes) = leaving();
     let bounds = Bounds { crashes: 0, lapses: 1, entries: 1, beats: 1, ..bounds };
-    let report = explore_changes(&bounds, &changes, &mut |_, _| {});
+    let report = explore(&bounds, &changes, &mut |_, _| {});
     assert!(report.complete && report.found.is_none(), "{report:?}");
 }

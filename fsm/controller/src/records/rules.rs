@@ -46,8 +46,7 @@ pub struct Rules {
     pub prefer_leaders: Vec<String>,
     /// The minimum time for which a tombstone is kept.
     pub keep_tombstones_ms: Kept,
-    /// Whether the store rejects an assignment to a removed member. That needs entry type 1021, whose
-    /// first use prevents a downgrade.
+    /// Whether the store rejects an assignment to a removed member.
     pub check_owners: bool,
     /// Whether every child topic avoids the nodes of its parent. A topic that was created together
     /// with its link does so in any case.

@@ -9,7 +9,7 @@ use holdfast_consensus::{
 use holdfast_controller::moves::{Moves, complete};
 use holdfast_controller::records::{Codec, Drain, PartitionGoals};
 use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation, Peer, Proposal};
-use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget, kind};
+use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner, VolumeId};
 use holdfast_fsm::{Command, CreateTopic, Metastore, StoreOptions, View};
 use holdfast_log::MemDisk;
@@ -52,7 +52,6 @@ impl Host {
             is_ready: true,
             is_fenced: false,
             applied: LogId::default(),
-            supported_type: kind::NEWEST,
             membership: Membership::default(),
             progress: Vec::new(),
             accepted: Vec::new(),

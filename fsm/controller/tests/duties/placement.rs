@@ -3,8 +3,7 @@ use holdfast_consensus::MemberId;
 use holdfast_controller::placement::Placement;
 use holdfast_controller::records::brokers::record_key;
 use holdfast_controller::records::{PartitionGoals, Rules};
-use holdfast_controller::{Action, Duty, Event, Notice};
-use holdfast_fsm::command::kind;
+use holdfast_controller::{Action, Duty, Event};
 
 /// Creates a topic with six partitions and returns the spread after this many polls.
 fn spread_after(prepare: impl FnOnce(&mut Host), polls: u64) -> [usize; 3] {
@@ -69,24 +68,4 @@ fn spread_after_a_stale_pass(prepare: impl FnOnce(&mut Host)) -> [usize; 3] {
 fn a_removed_member_gets_no_partitions_from_a_stale_pass_if_the_rule_is_on() {
     assert_eq!(spread_after_a_stale_pass(|host| host.put(Rules::KEY, CHECK_OWNERS)), [3, 3, 0]);
     assert_eq!(spread_after_a_stale_pass(|_| ()), [2, 2, 2]);
-}
-
-#[test]
-fn the_checked_entry_type_needs_the_rule_and_the_support_of_every_member() {
-    let (mut host, mut placement) = (Host::new(), Placement::default());
-    let mut place = |host: &mut Host, topic, supported_type| {
-        host.observed.supported_type = supported_type;
-        host.notices.clear();
-        host.create_topic(topic, 3);
-        host.run(&mut placement, SECOND);
-        let warns = host.notices.iter().any(|it| matches!(it, Notice::Persistent { .. }));
-        (host.view.newest_type().expect("read") == kind::ASSIGN_TO_MEMBER, warns)
-    };
-    assert_eq!(place(&mut host, "a", kind::NEWEST), (false, false));
-    host.put(Rules::KEY, CHECK_OWNERS);
-    assert_eq!(place(&mut host, "b", kind::STREAM), (false, true));
-    assert_eq!(place(&mut host, "c", kind::ASSIGN_TO_MEMBER), (true, false));
-    // Once the type is in use, a member of unknown version does not block it.
-    assert_eq!(place(&mut host, "d", kind::KV_DELETE), (true, false));
-    assert_eq!(host.spread(), [4, 4, 4]);
 }

@@ -7,9 +7,6 @@ use holdfast_disk::{RealDisk, is_full};
 use std::error::Error as StdError;
 use std::io;
 
-/// The error number of a failed fsync, which is the same on every Unix.
-const EIO: i32 = 5;
-
 fn io_causes(error: &Error) -> impl Iterator<Item = &io::Error> {
     let first: &(dyn StdError + 'static) = &**error;
     std::iter::successors(Some(first), |cause| (*cause).source())
@@ -29,8 +26,6 @@ pub(super) enum Cause {
     Full,
     /// It does not say so, but the disk is full.
     ProbablyFull,
-    /// The error says that the device has failed.
-    Device,
     /// It may be anything, including the command.
     Unknown,
 }
@@ -47,8 +42,6 @@ impl Failure {
     pub(super) fn new(disk: &RealDisk, method: &str, error: &Error) -> Self {
         let cause = if io_causes(error).any(is_full) {
             Cause::Full
-        } else if io_causes(error).any(|cause| cause.raw_os_error() == Some(EIO)) {
-            Cause::Device
         } else if is_disk_full(disk) {
             Cause::ProbablyFull
         } else {

@@ -4,7 +4,6 @@ use super::machine::StoreMachine;
 use super::settings::StoreSettings;
 use super::stream::{self, Header};
 use super::{OnDisk, Store, backup, scratch};
-use crate::advice::Advised;
 use crate::backup::{BackupCall, Content, Loaded};
 use crate::cursor::Input;
 use crate::format::LoadError;
@@ -76,7 +75,7 @@ impl<S: Store> Replicated for OnDisk<S> {
     fn open_machine(
         disk: &RealDisk,
         settings: &StoreSettings,
-    ) -> Result<Self::Machine, Advised<StoreFault>> {
+    ) -> Result<Self::Machine, StoreFault> {
         StoreMachine::open_with(disk, settings)
     }
 
@@ -85,7 +84,7 @@ impl<S: Store> Replicated for OnDisk<S> {
         disk: &RealDisk,
         _: Overlay<RealDisk>,
         settings: &StoreSettings,
-    ) -> Result<Self::Preview, Advised<StoreFault>> {
+    ) -> Result<Self::Preview, StoreFault> {
         StoreMachine::open_copy(disk, settings)
     }
 

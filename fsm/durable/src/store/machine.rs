@@ -13,10 +13,10 @@ use super::space::is_disk_full;
 use super::stream::{self, Header};
 use super::transaction::{self, Uncommitted};
 use super::{Error, OnDisk, Store, hash, notes, scratch};
-use crate::advice::Advised;
 use crate::batch::Batch;
 use crate::checkpoint::{self, DIRECTORY, check_not_diverged};
 use crate::examiner::{Kind, Progress, Work};
+use crate::format::incompatible;
 use crate::format::{BUFFER_BYTES, LoadError, RUN_COMPATIBLE};
 use crate::lease::Lease;
 use crate::snapshot::{Image, check_chunk, check_content, check_type};
@@ -76,36 +76,30 @@ pub struct StoreMachine<S: Store> {
 
 impl<S: Store> StoreMachine<S> {
     /// Opens the database in a locked data directory, or creates it.
-    pub fn open(disk: &RealDisk) -> Result<Self, Advised<StoreFault>> {
+    pub fn open(disk: &RealDisk) -> Result<Self, StoreFault> {
         Self::open_with(disk, &StoreSettings::default())
     }
 
-    pub(super) fn open_with(
-        disk: &RealDisk,
-        settings: &StoreSettings,
-    ) -> Result<Self, Advised<StoreFault>> {
+    pub(super) fn open_with(disk: &RealDisk, settings: &StoreSettings) -> Result<Self, StoreFault> {
         Self::open_in(Self::folders(disk, settings)?, None)
     }
 
     /// Opens a temporary copy of the database.
-    pub(super) fn open_copy(
-        disk: &RealDisk,
-        settings: &StoreSettings,
-    ) -> Result<Self, Advised<StoreFault>> {
+    pub(super) fn open_copy(disk: &RealDisk, settings: &StoreSettings) -> Result<Self, StoreFault> {
         let (folders, preview) = Self::folders(disk, settings)?.copy().map_err(folder_fault)?;
         Self::open_in(folders, Some(preview))
     }
 
-    fn folders(disk: &RealDisk, settings: &StoreSettings) -> Result<Folders, Advised<StoreFault>> {
+    fn folders(disk: &RealDisk, settings: &StoreSettings) -> Result<Folders, StoreFault> {
         check_not_diverged(disk)?;
         if disk.is_dir(checkpoint::FILE).is_ok() {
             let why = format!("the directory holds the state of an `App`; {RUN_COMPATIBLE}");
-            return Err(Advised::incompatible(StoreFault::Untrusted(why)));
+            return Err(StoreFault::NeedsOperator(incompatible(why)));
         }
-        Ok(Folders::open(disk, settings).map_err(folder_fault)?)
+        Folders::open(disk, settings).map_err(folder_fault)
     }
 
-    fn open_in(folders: Folders, preview: Option<Temporary>) -> Result<Self, Advised<StoreFault>> {
+    fn open_in(folders: Folders, preview: Option<Temporary>) -> Result<Self, StoreFault> {
         let is_suspect = folders.is_rewrite_requested().map_err(folder_fault)?;
         let mut machine = Self {
             view: View::new(State::new(OnDisk::default())),
@@ -146,12 +140,11 @@ impl<S: Store> StoreMachine<S> {
 
     /// Handles an error that may be a failed sync of the live database, which is closed. `if_unknown` is the repair
     /// after an error that shows no cause.
-    fn distrust(&mut self, failure: Failure, last: Index, if_unknown: Repair) -> StoreFault {
+    fn distrust(&mut self, failure: Failure, if_unknown: Repair) -> StoreFault {
         self.repair = match failure.cause {
             // ext4 and XFS report a lack of space when the database writes, so the kernel has dropped nothing.
             Cause::Full => None,
             Cause::ProbablyFull => Some(Repair::Rewrite { full_at: self.folders.disk.available() }),
-            Cause::Device => Some(Repair::SetAside { last }),
             Cause::Unknown => Some(if_unknown),
         };
         let mut failure = failure;
@@ -163,7 +156,7 @@ impl<S: Store> StoreMachine<S> {
 
     /// Handles the failed sync of the live database, which is closed and has the entries up to `last`.
     fn sync_failed(&mut self, failure: Failure, last: Index) -> StoreFault {
-        self.distrust(failure, last, Repair::SetAside { last })
+        self.distrust(failure, Repair::SetAside { last })
     }
 
     /// Takes the step of the repair that a restart must not miss.
@@ -197,7 +190,7 @@ impl<S: Store> StoreMachine<S> {
     }
 
     /// Opens the live database of a closed machine, or creates an empty one.
-    fn open_live(&mut self) -> Result<(), Advised<StoreFault>> {
+    fn open_live(&mut self) -> Result<(), StoreFault> {
         self.complete_repair()?;
         if self.folders.live().map_err(folder_fault)?.is_none() {
             self.stage(&mut State::new(OnDisk::default()), None)?;
@@ -218,14 +211,13 @@ impl<S: Store> StoreMachine<S> {
             _ => format!("{name} {error}"),
         };
         let loaded = notes::read(notes).and_then(Header::into_state);
-        let mut state =
-            loaded.map_err(|error| error.advised(describe).map(StoreFault::Untrusted))?;
+        let mut state = loaded.map_err(|error| error.fault(describe))?;
         // A process that was killed may have committed without a sync.
         let last = state.metadata.applied.index;
         if let Err(error) = store.sync() {
             let failure = Failure::new(&self.folders.disk, "sync", &error);
             drop(store);
-            return Err(self.sync_failed(failure, last).into());
+            return Err(self.sync_failed(failure, last));
         }
         self.folders.remove_replaced().map_err(folder_fault)?;
         self.folders.remove_unsynced(last).map_err(folder_fault)?;
@@ -362,11 +354,9 @@ impl<S: Store> StateMachine for StoreMachine<S> {
             self.close();
             return Err(match uncommitted {
                 Uncommitted::BeforeCommit(fault) => fault,
-                Uncommitted::InCommit(failure) => self.distrust(
-                    failure,
-                    self.applied.last.index,
-                    Repair::Rewrite { full_at: None },
-                ),
+                Uncommitted::InCommit(failure) => {
+                    self.distrust(failure, Repair::Rewrite { full_at: None })
+                }
             });
         }
         self.applied.skipped += skipped;
@@ -449,7 +439,7 @@ impl<S: Store> StateMachine for StoreMachine<S> {
             return self.checkpoint();
         }
         self.close();
-        self.open_live().map_err(|advised| advised.error)?;
+        self.open_live()?;
         Ok(self.applied)
     }
 }

@@ -113,8 +113,8 @@ pub trait Store: Sized + Send + Sync + 'static {
 
     /// Commits the data and the notes atomically. It need not sync, because the Raft log has the commands.
     ///
-    /// It may sync, so an error counts as a failed sync. If the cause is the system's `EIO`, Holdfast rebuilds the
-    /// database. After any other error, which a command could cause on every member, it keeps the files and rewrites them.
+    /// It may sync, so an error counts as a failed sync. A command could cause it on every member, so Holdfast
+    /// keeps the files and rewrites them.
     fn commit(transaction: Self::Transaction<'_>) -> Result<()>;
 
     /// Makes every committed transaction durable. This member applies no commands meanwhile.

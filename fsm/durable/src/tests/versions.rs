@@ -60,7 +60,7 @@ fn the_gate_names_the_member_and_the_cause() {
         (Some(0x302), 0, None),
         (Some(0x202), 0x200, Some("n2 runs version 1, but version 2 is needed; upgrade it")),
         (Some(0x301), 0x300, Some("n2 runs a build that lacks this command; upgrade it")),
-        (Some(0), 1, Some("n2 runs Holdfast 0.1.2; upgrade it")),
+        (Some(0), 1, Some("n2 last ran Holdfast 0.1.2; start it with this release, or remove it")),
         (None, 0x200, Some("n2 has not announced its version; start it, or remove it")),
         (None, 0x300, None),
     ] {
@@ -71,7 +71,6 @@ fn the_gate_names_the_member_and_the_cause() {
 
 #[test]
 fn a_new_member_must_apply_whatever_can_pass_the_gate() {
-    assert_eq!(required_to_join(1, [0x102, 0].into_iter()), 0, "0.1.2 can still join");
     assert_eq!(required_to_join(0x200, [0x302, 0x303].into_iter()), 0x302);
     assert_eq!(required_to_join(0x300, [0x302, 0x201].into_iter()), 0x300);
 }

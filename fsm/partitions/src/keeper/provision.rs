@@ -49,15 +49,11 @@ const fn age(copy: &CopyStamp) -> (u64, u64) {
 impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// Adopts the directories that exist for these copies, and creates at most `creates` others. `wanted` must have
     /// every copy of this node that is not newer than its newest.
-    #[doc(hidden)]
-    pub fn provide(&self, wanted: Vec<Wanted>, creates: usize) -> Result<Shortfall, PassError> {
-        self.provide_from(wanted, creates, &CopyStamp::clone)
-    }
-
-    /// Like [`Self::provide`]. For the copy of a revived topic, `origin_of` returns its stamp with the earlier topic,
+    ///
+    /// For the copy of a revived topic, `origin_of` returns its stamp with the earlier topic,
     /// whose directories it continues. If a repair has chosen a copy, that stamp has the incarnation of its placement.
     #[doc(hidden)]
-    pub fn provide_from(
+    pub fn provide(
         &self,
         mut wanted: Vec<Wanted>,
         mut creates: usize,

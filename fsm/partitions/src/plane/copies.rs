@@ -41,13 +41,16 @@ impl<D: Disk> PartitionStorage<D> {
     /// [`PlaneError`].
     pub fn create(&self, copy: &CopyStamp) -> Result<Place, PlaneError> {
         if copy.volume != self.volume.volume || copy.cluster() != self.volume.cluster {
-            return Err(PlaneError::Foreign(format!(
-                "cannot create a copy for cluster {} and volume {} on volume {} of cluster {}",
-                copy.cluster(),
-                copy.volume,
-                self.volume.volume,
-                self.volume.cluster,
-            )));
+            return Err(PlaneError::Foreign(
+                format!(
+                    "cannot create a copy for cluster {} and volume {} on volume {} of cluster {}",
+                    copy.cluster(),
+                    copy.volume,
+                    self.volume.volume,
+                    self.volume.cluster,
+                )
+                .into(),
+            ));
         }
         let place = Place::of(copy);
         self.locked(&copy.topic.name, || self.create_locked(copy, &place))?;

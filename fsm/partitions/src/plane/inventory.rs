@@ -84,5 +84,5 @@ impl<D: Disk> PartitionStorage<D> {
 
 fn recorded_owner(disk: &impl Disk) -> Result<Option<Volume>, PlaneError> {
     let bytes = files::read(disk, VOLUME_FILE)?;
-    bytes.map(|it| Volume::decode(&it).map_err(PlaneError::Foreign)).transpose()
+    bytes.map(|it| Volume::decode(&it).map_err(|why| PlaneError::Foreign(why.into()))).transpose()
 }

@@ -158,8 +158,11 @@ fn provide(
 ) -> Result<Shortfall, PassError> {
     let live = vec![copy(0).topic, copy(0).placed];
     let metadata = Fixed(Ok(Evidence { state_epoch: is_restored.into(), live, ..empty() }));
-    Reconciler::new(storage, metadata, Node::default())
-        .provide(vec![Wanted { copy: copy(0), length }], 1)
+    Reconciler::new(storage, metadata, Node::default()).provide(
+        vec![Wanted { copy: copy(0), length }],
+        1,
+        &Clone::clone,
+    )
 }
 
 /// The bytes of all logs under a directory, in ascending order.

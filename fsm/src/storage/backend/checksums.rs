@@ -23,6 +23,25 @@ struct Table {
     first_block: Vec<u8>,
     /// A block that was neither scanned nor written has [`UNKNOWN`].
     blocks: Vec<u32>,
+    /// The blocks that were read or written since the file was opened. The checksum of any other is from a summary, and a
+    /// checkpoint that did not finish may have overwritten a free block since.
+    is_confirmed: Vec<bool>,
+}
+
+impl Table {
+    fn confirm(&mut self, block: usize) {
+        self.is_confirmed.resize(self.is_confirmed.len().max(block + 1), false);
+        self.is_confirmed[block] = true;
+    }
+
+    fn differs(&self, block: usize, found: u32) -> bool {
+        self.blocks.get(block).is_some_and(|it| ![UNKNOWN, found].contains(it))
+    }
+}
+
+fn mismatch(block: usize) -> io::Error {
+    let why = format!("the block at offset {} does not match its checksum", block * BLOCK);
+    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 fn block_at(offset: u64) -> usize {
@@ -49,7 +68,7 @@ impl Checksums {
     /// The inverse of [`Self::encode`].
     pub(crate) fn decode(first_block: Vec<u8>, checksums: &[u8]) -> Self {
         let blocks = checksums.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
-        Self(Arc::new(Mutex::new(Table { first_block, blocks })))
+        Self(Arc::new(Mutex::new(Table { first_block, blocks, is_confirmed: Vec::new() })))
     }
 
     /// Returns the first block, and the checksums in little-endian order.
@@ -71,9 +90,11 @@ impl Checksums {
             first_block[..len].copy_from_slice(&data[..len]);
         }
         for (block, checksum) in blocks(offset, data) {
-            let all = &mut self.lock().blocks;
+            let mut table = self.lock();
+            let all = &mut table.blocks;
             all.resize(all.len().max(block + 1), UNKNOWN);
             all[block] = checksum;
+            table.confirm(block);
         }
     }
 
@@ -81,14 +102,25 @@ impl Checksums {
         self.lock().blocks.truncate(block_at(len));
     }
 
+    /// Verifies what redb has read.
     pub(super) fn verify(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let differs = |(block, found): &(usize, u32)| {
-            self.lock().blocks.get(*block).is_some_and(|it| ![UNKNOWN, *found].contains(it))
+        for (block, found) in blocks(offset, data) {
+            let mut table = self.lock();
+            if table.differs(block, found) {
+                return Err(mismatch(block));
+            }
+            table.confirm(block);
+        }
+        Ok(())
+    }
+
+    /// Verifies a part of the file that may contain free blocks.
+    pub(super) fn verify_confirmed(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let is_corrupt = |(block, found): &(usize, u32)| {
+            let table = self.lock();
+            table.is_confirmed.get(*block) == Some(&true) && table.differs(*block, *found)
         };
-        blocks(offset, data).find(differs).map_or(Ok(()), |(block, _)| {
-            let why = format!("the block at offset {} does not match its checksum", block * BLOCK);
-            Err(io::Error::new(io::ErrorKind::InvalidData, why))
-        })
+        blocks(offset, data).find(is_corrupt).map_or(Ok(()), |(block, _)| Err(mismatch(block)))
     }
 
     /// Punches a hole for each piece of zeros. A checksum is no proof of that, so the piece is read too.

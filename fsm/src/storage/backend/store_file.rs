@@ -9,11 +9,11 @@
 use super::{Checksums, Gate, unreadable};
 use crate::storage::ballast::SpareSpace;
 use holdfast_log::disk::{DiskFile, is_full};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// A checkpoint syncs the file whenever this many bytes are unsynced. The log shares the disk, and would otherwise wait for the
 /// sync of a whole checkpoint.
@@ -43,6 +43,8 @@ pub(crate) struct StoreFile {
     /// Held during a sync. The kernel reports a failure only once, so no sync may succeed during or
     /// after a failed one.
     sync_lock: Mutex<()>,
+    /// Shared while the file and its checksums change. The scrub takes it to see both at rest.
+    change_lock: RwLock<()>,
 }
 
 impl StoreFile {
@@ -66,6 +68,7 @@ impl StoreFile {
             is_buffering,
             buffered,
             sync_lock,
+            change_lock: RwLock::default(),
         })
     }
 
@@ -110,6 +113,31 @@ impl StoreFile {
         self.checksums
             .punch_zeros(&*self.file)
             .or_else(|e| if is_full(&e) { Ok(()) } else { Err(e) })
+    }
+
+    /// Reads up to `bytes` at `offset` from the device, and verifies them. Returns the offset after them, or `None` at the
+    /// end of the file.
+    pub(crate) fn scrub(&self, offset: u64, bytes: u64) -> io::Result<Option<u64>> {
+        // A concurrent write can cause a mismatch. Only then is it worth making the writers wait.
+        self.verify_stored(offset, bytes).or_else(|_| {
+            let _at_rest = self.change_lock.write().unwrap_or_else(PoisonError::into_inner);
+            // The device is known to lack some writes.
+            if self.is_buffering() || self.gate.sync_failed() {
+                return Ok(Some(offset + bytes));
+            }
+            self.verify_stored(offset, bytes)
+        })
+    }
+
+    fn verify_stored(&self, offset: u64, bytes: u64) -> io::Result<Option<u64>> {
+        let len = self.gate.len().saturating_sub(offset).min(bytes);
+        if len == 0 {
+            return Ok(None);
+        }
+        let mut piece = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        self.file.forget(offset, len);
+        self.file.read_at(offset, &mut piece).map_err(unreadable)?;
+        self.checksums.verify_confirmed(offset, &piece).map(|()| Some(offset + len))
     }
 
     /// True if an operation that has failed with this error can wait for space.
@@ -222,36 +250,42 @@ fn patch(offset: u64, out: &mut [u8], at: u64, data: &[u8]) {
 pub(crate) struct Backend(pub(crate) Arc<StoreFile>);
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.gate.check_open().map(|()| self.0.gate.len())
+    fn len(&self) -> Result<u64, BackendError> {
+        self.0.gate.check_open()?;
+        Ok(self.0.gate.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.0.gate.check_open()?;
         let read = match self.0.is_buffering() {
             true => self.0.read_buffered(offset, out),
             false => self.0.file.read_at(offset, out),
         };
         let read = read.map_err(unreadable).and_then(|()| self.0.checksums.verify(offset, out));
-        self.0.gate.record_error("read", read)
+        Ok(self.0.gate.record_error("read", read)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        let _changing = self.0.change_lock.read().unwrap_or_else(PoisonError::into_inner);
         self.0.submit(&Op::SetLen(len))?;
         self.0.checksums.truncate(len);
         self.0.gate.len.store(len, Ordering::Release);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.submit(&Op::Sync)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.submit(&Op::Sync)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        let _changing = self.0.change_lock.read().unwrap_or_else(PoisonError::into_inner);
         self.0.submit(&Op::Write(offset, data))?;
         self.0.checksums.record(offset, data);
         self.0.written.fetch_add(data.len() as u64, Ordering::Relaxed);
-        if self.0.gate.commit.count(data.len()) { self.0.sync_if_due() } else { Ok(()) }
+        if self.0.gate.commit.count(data.len()) {
+            self.0.sync_if_due()?;
+        }
+        Ok(())
     }
 }
 

@@ -22,9 +22,8 @@ const TOLERANCE_DIVISOR: u64 = 32;
 /// A member with less space than the others raises an alarm at this percentage of the quota that it could hold.
 const ALARM_PERCENT: u64 = 80;
 
-/// What a node tells its peers about its disk. The sizes are [usable](super::shares) bytes.
+/// What a node tells its peers about its disk. The sizes are usable bytes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct DiskReport {
     /// If no other program used its volume.
     pub(super) alone: u64,

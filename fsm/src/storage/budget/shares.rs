@@ -9,7 +9,7 @@
 //! | state | the rest | each byte takes its pages in the store, and a place in two snapshots |
 //!
 //! Invariant: the shares fit into the budget at any density of pages. A compaction, an export, a rebuild or a state that
-//! is set aside borrows the space of one snapshot.
+//! is set aside borrows the space of one snapshot. With snapshots on demand, so does the log for a follower that catches up.
 
 /// Each log has an active segment, two spares and two more that are sealed or kept for reuse. Its share is rounded up.
 pub(super) const FIXED_SEGMENTS: u64 = 6;

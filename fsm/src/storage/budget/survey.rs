@@ -15,7 +15,6 @@ const STEP_DIVISOR: u64 = 64;
 
 /// The disk space of the files in a data directory, and of its volume.
 #[derive(Copy, Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct DiskSurvey {
     /// The size of the volume, if it is known.
     pub capacity: Option<u64>,

@@ -2,7 +2,7 @@
 //!
 //! CRC-32C of the rest u32, then the rest (bincode).
 
-use holdfast_log::{Disk, whole};
+use holdfast_log::{Disk, disk::atomic_file};
 use openraft::{LogId, NodeId, Vote};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -34,7 +34,7 @@ fn broken(why: impl std::fmt::Display) -> io::Error {
 impl<N: NodeId> Saved<N> {
     /// Reads the file. Returns `None` if it does not exist.
     pub(crate) fn read<D: Disk>(disk: &D) -> io::Result<Option<Self>> {
-        let Some(bytes) = whole::read(disk, PATH, BYTES_MAX)? else { return Ok(None) };
+        let Some(bytes) = atomic_file::read(disk, PATH, BYTES_MAX)? else { return Ok(None) };
         let (crc, rest) = bytes.split_first_chunk::<CRC>().ok_or_else(|| broken("too short"))?;
         if u32::from_le_bytes(*crc) != crc32c::crc32c(rest) {
             return Err(broken("its checksum does not match"));
@@ -49,6 +49,6 @@ impl<N: NodeId> Saved<N> {
         let rest = rest.map_err(broken)?;
         let mut bytes = crc32c::crc32c(&rest).to_le_bytes().to_vec();
         bytes.extend_from_slice(&rest);
-        whole::replace(disk, PATH, &bytes)
+        atomic_file::replace(disk, PATH, &bytes)
     }
 }

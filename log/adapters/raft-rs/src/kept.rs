@@ -2,7 +2,7 @@
 //!
 //! CRC-32C of the rest u32, length of the configuration u32, configuration, snapshot (both protobuf).
 
-use holdfast_log::{Disk, whole};
+use holdfast_log::{Disk, disk::atomic_file};
 use protobuf::Message;
 use raft::prelude::{ConfState, Snapshot};
 use std::fmt::Display;
@@ -28,7 +28,7 @@ fn broken(why: impl Display) -> io::Error {
 impl Kept {
     /// Reads the file. Returns `None` if it does not exist.
     pub(crate) fn read<D: Disk>(disk: &D) -> io::Result<Option<Self>> {
-        let Some(bytes) = whole::read(disk, PATH, BYTES_MAX)? else { return Ok(None) };
+        let Some(bytes) = atomic_file::read(disk, PATH, BYTES_MAX)? else { return Ok(None) };
         let (crc, rest) = bytes.split_first_chunk::<WORD>().ok_or_else(|| broken("too short"))?;
         if u32::from_le_bytes(*crc) != crc32c::crc32c(rest) {
             return Err(broken("its checksum does not match"));
@@ -49,6 +49,6 @@ impl Kept {
         rest.extend_from_slice(&self.snapshot.write_to_bytes().map_err(broken)?);
         let mut bytes = crc32c::crc32c(&rest).to_le_bytes().to_vec();
         bytes.extend_from_slice(&rest);
-        whole::replace(disk, PATH, &bytes)
+        atomic_file::replace(disk, PATH, &bytes)
     }
 }

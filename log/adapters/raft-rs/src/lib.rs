@@ -147,10 +147,10 @@ impl<D: Disk> HoldfastStorage<D> {
         let guard = disk.lock("lock")?;
         let mut log = Log::open(disk.clone(), owner, options)?;
         let found = log.recovered();
-        if let Some(why) = found.held {
-            return Err(Fault::Log(LogFault::Held { why }));
+        if let Some(why) = found.fenced {
+            return Err(Fault::Log(LogFault::Fenced { why }));
         }
-        if let (Some(first), Some(last)) = (found.holes.first(), found.holes.last()) {
+        if let (Some(first), Some(last)) = (found.corrupt.first(), found.corrupt.last()) {
             let detail = "entries are corrupt; move the directory aside and add the node again";
             let (first, last) = (first.index, last.index);
             return Err(Fault::Log(LogFault::Damaged { first, last, detail: detail.into() }));

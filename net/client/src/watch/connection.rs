@@ -107,7 +107,7 @@ impl Endpoint {
     }
 
     /// Checks on every connection that the node belongs to the cluster with this id, before the
-    /// token is sent. Nodes of earlier releases report no id, and are accepted.
+    /// token is sent.
     #[must_use]
     pub fn expect_cluster(self, cluster: Option<String>) -> Self {
         Self { cluster, ..self }
@@ -154,10 +154,12 @@ impl Endpoint {
                             .into(),
                     );
                 }
-                None if !head.status.is_success() => {
-                    return Err(format!("/livez returned {}", head.status).into());
+                None => {
+                    return Err(
+                        format!("/livez returned {} without a cluster id", head.status).into()
+                    );
                 }
-                _ => {}
+                Some(_) => {}
             }
             Limited::new(body, ERROR_MAX).collect().await?;
             sender.ready().await?;

@@ -2,6 +2,7 @@
 
 use super::{Change, Event, Position};
 use bytes::{Bytes, BytesMut};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Deserialize;
 
 /// The largest event that is accepted, in bytes. A range delete names all its keys in one event, and a byte of a
@@ -106,9 +107,7 @@ fn change(changed: Changed) -> Option<Change> {
 /// The bytes of a field. If it has a hexadecimal form, its text is lossy or absent.
 fn exact(text: Option<String>, hex: Option<String>) -> Option<Bytes> {
     let Some(hex) = hex else { return text.map(Bytes::from) };
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok();
-    hex.as_bytes().chunks(2).map(byte).collect()
+    HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok().map(Bytes::from)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::events::Message;
 use super::{Position, Update};
 use crate::Error;
 use holdfast_env::{TaskSet, clock, sleep, sleep_until};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -45,7 +46,7 @@ impl Follower {
         if endpoints.is_empty() {
             return Err(Error::Invalid("a watch needs an endpoint, as http://HOST:PORT".into()));
         }
-        let prefix = prefix.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let prefix = utf8_percent_encode(prefix, NON_ALPHANUMERIC).to_string();
         let timeout = timeout.min(TIMEOUT_MAX);
         Ok(Self { endpoints, current: 0, prefix, timeout, position, complete: false })
     }

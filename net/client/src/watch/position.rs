@@ -53,7 +53,9 @@ impl FromStr for Position {
                 Some(Self { index: index.parse().ok()?, history: Some(history) })
             }
         };
-        parse(text.trim_start_matches('\u{feff}').trim().trim_matches('"')).ok_or_else(|| {
+        // The caller may have read the position from a file with a byte order mark.
+        let text = holdfast_env::text::decode(text.as_bytes()).ok();
+        text.and_then(|text| parse(text.trim().trim_matches('"'))).ok_or_else(|| {
             let why =
                 "expected the `position` of an event, such as 42-9f86d081884c7d65, or an index";
             Error::Invalid(why.to_owned())

@@ -34,10 +34,9 @@ impl Node {
         let mut parts = Box::pin(self.command(Some("export"), export).await?.value);
         blocking(move || {
             let failed = |why| {
-                RestoreError::Environment(format!(
-                    "cannot write the backup {}: {why}",
-                    path.display()
-                ))
+                RestoreError::Environment(
+                    format!("cannot write the backup {}: {why}", path.display()).into(),
+                )
             };
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
             let disk = env::open_disk(parent.unwrap_or(Path::new("."))).map_err(failed)?;
@@ -70,7 +69,7 @@ impl Builder {
     pub async fn restore(&self, backup: impl AsRef<Path>) -> Result<(), Error> {
         let ((name, dir), path) = (self.home()?, backup.as_ref().to_owned());
         let unreadable = |path: &Path, why| {
-            RestoreError::Environment(format!("cannot read {}: {why}", path.display()))
+            RestoreError::Environment(format!("cannot read {}: {why}", path.display()).into())
         };
         blocking(move || {
             let file = File::open(&path).map_err(|why| unreadable(&path, why))?;
@@ -108,5 +107,5 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, RestoreError> + Send + 'static,
 ) -> Result<T, Error> {
     let done = env::blocking(work).await.map_err(|why| Error::new(ErrorKind::Stopped, why))?;
-    done.map_err(|why| Error::new(ErrorKind::Storage, FrontEnd::for_broker(&why.to_string())))
+    done.map_err(|why| Error::of_fault(ErrorKind::Storage, FrontEnd::Broker, &why))
 }

@@ -2,6 +2,7 @@
 
 use super::{Node, Records};
 use crate::{Error, ErrorKind};
+use holdfast_host::internal::FrontEnd;
 use holdfast_host::peer::auth::Token;
 use holdfast_node::config::{ClusterState, Config, ConfigError, File, MemberEntry};
 use std::fmt::Display;
@@ -32,8 +33,10 @@ impl Builder {
     /// # Errors
     /// The file cannot be read or is invalid.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Error> {
-        let without_flag =
-            |why: ConfigError| invalid(why.to_string().trim_start_matches("--config: "));
+        let without_flag = |why: ConfigError| match why.key.as_str() {
+            "--config" => invalid(why.problem),
+            _ => invalid(why),
+        };
         Ok(Self {
             file: File::read(path.as_ref()).map_err(without_flag)?,
             token: None,
@@ -142,7 +145,9 @@ impl Builder {
         let config = Config { token: token.or(config.token.clone()), ..config };
         // Signals belong to the program.
         let running = checked
-            .start(config, peers, false)
+            .builder(config, false)
+            .front_end(FrontEnd::Broker)
+            .start(peers)
             .map_err(|why| super::failure(ErrorKind::Storage, why))?;
         Node::run(running, http, records).await
     }

@@ -44,6 +44,7 @@ pub use node::Node;
 pub use partition::{Event, Events, Partition};
 
 use crate::{Error, ErrorKind, Remedy};
+use holdfast_host::internal::FrontEnd;
 use holdfast_node::broker::KEPT;
 use holdfast_node::error::{self, Kind};
 use holdfast_node::node::NodeError;
@@ -70,7 +71,7 @@ fn error(error: error::Error) -> Error {
 
 /// Converts the reason why the node failed to start or stopped.
 fn failure(kind: ErrorKind, error: NodeError) -> Error {
-    let new = Error::new(kind, holdfast_host::internal::FrontEnd::for_broker(&error.to_string()));
+    let new = Error::of_fault(kind, FrontEnd::Broker, &error);
     match error {
         NodeError::Disk { error, .. } => new.caused_by(error),
         NodeError::Stopped(cause) => new.caused_by(cause),

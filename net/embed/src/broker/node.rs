@@ -4,8 +4,6 @@ use super::{Events, Metadata, Partition, Records, State, TopicId, error};
 use crate::host::RETRY_DELAY;
 use crate::{Error, ErrorKind, Status};
 use holdfast_env as env;
-use holdfast_fsm::guard::Claim;
-use holdfast_fsm::plane::DISCARD_MAX;
 use holdfast_host::clock;
 use holdfast_host::internal::spawn_critical;
 use holdfast_node::broker::{Copies, in_directory, kept};
@@ -14,6 +12,8 @@ use holdfast_node::node::Phase;
 use holdfast_node::node::report::missing_advice;
 use holdfast_node::startup::Running;
 use holdfast_node::store;
+use holdfast_partitions::guard::Claim;
+use holdfast_partitions::plane::DISCARD_MAX;
 use holdfast_server::Server;
 use std::path::Path;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Node {
         });
         let (mut listing, node) = (copies.listing(), Self { inner, copies, end });
         let mut unclaimed = StopOnDrop(Some(Arc::clone(&node.inner)));
-        // A node without a cluster has no store yet.
+        // A node that waits for other members has not opened its store yet.
         tokio::select! {
             biased;
             scanned = listing.changed() => if scanned.is_err() {

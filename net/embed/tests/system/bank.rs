@@ -1,5 +1,5 @@
-//! The store that wrote the fixture of release 0.1.5: the example on redb, with request ids that do not expire. The
-//! example's tables and commands must stay able to read that fixture.
+//! The store that wrote the fixtures of releases 0.1.5 and 0.1.6: the example on redb, with request ids that do not
+//! expire. The example's tables and commands must stay able to read them.
 
 use crate::accounts::example::{Accounts, Command};
 use holdfast::store::{Directory, Note, Result};

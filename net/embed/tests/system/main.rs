@@ -15,6 +15,7 @@ mod hung_store;
 mod port;
 mod processes;
 mod queue;
+mod released_disputes;
 mod released_names;
 mod released_store;
 mod releases;

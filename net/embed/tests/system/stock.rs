@@ -1,4 +1,4 @@
-//! The application that wrote the embedder's fixture of release 0.1.4. Do not change it.
+//! The application that wrote the embedder's fixtures of releases 0.1.4 and 0.1.6. Do not change it.
 
 use holdfast::{App, Context};
 use serde::{Deserialize, Serialize};

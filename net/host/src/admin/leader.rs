@@ -37,11 +37,11 @@ pub(super) async fn serve(host: &HostCore, from: MemberId, request: Request) -> 
     let (outcome, detail) = host.change_members(request, within).await;
     Err(match outcome {
         MembershipOutcome::Done { at, changed } => return Ok(Done { at, changed }),
-        MembershipOutcome::Waits(why) => Incomplete(detail.unwrap_or_else(|| why.to_string())),
+        MembershipOutcome::Waits(why) => Incomplete(detail.unwrap_or_else(|| host.explain(&why))),
         MembershipOutcome::Refused(MembershipBlocker::Wish(Unfulfilled::TooOld {
             kind, ..
         })) => AdminError::TooOld(kind),
-        MembershipOutcome::Refused(why) => Rejected(why.to_string()),
+        MembershipOutcome::Refused(why) => Rejected(host.explain(&why)),
         MembershipOutcome::NotLeader(_) => leader_changed(),
     })
 }

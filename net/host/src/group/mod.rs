@@ -73,7 +73,8 @@ impl<M: StateMachine> Group<M> {
     /// The first call returns once all voters of group 0 have called it and the group is bootstrapped. A
     /// node that joins later does not wait for them. After a restart the call asks the other nodes, for at most an
     /// election timeout, what this member had acknowledged. If its directory has less, the member is fenced, and its
-    /// status reports that. Drop the future to cancel the call.
+    /// status reports that. If the data directory is a copy, the call waits until enough of the group's voters have
+    /// responded, and logs their names. Drop the future to cancel the call.
     ///
     /// # Errors
     /// [`GroupError`]; a directory that cannot be used is left unchanged.

@@ -4,6 +4,7 @@ use super::record::{Current, Founded, Here, fresh_epoch, read_current, replace};
 use super::rollback;
 use super::{Group, GroupError, reconcile};
 use crate::clock;
+use crate::copies::waiting_reason;
 use crate::error::HostError;
 use crate::handle::Handle;
 use crate::handle::inbox::{Inbox, Input, inbox};
@@ -15,8 +16,8 @@ use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
 use crate::runner::rollback::RollbackDetector;
 use crate::runner::{OnDivergence, Opened, RealLog, Runner};
-use holdfast_consensus::ClusterId;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
 use holdfast_log::startup::{Directory, open_replica};
@@ -89,6 +90,7 @@ pub async fn start<D: GroupDirectory, M: StateMachine, E: Display>(
     })
     .await?;
     let (mut home, local) = join_or_check(host, group, &dir, home).await?;
+    host.copied_groups.lock().remove(&group);
     let detector = RollbackDetector::of(host, group, &home.recovered());
     let (config, seed) =
         (host.settings.replica(local.member), clock::random_u64().map_err(GroupError::Random)?);
@@ -143,7 +145,7 @@ async fn run<M: StateMachine>(
             if let HostError::Stopped(reason) = &error {
                 reservation.host.report_stop(group, reason);
             }
-            let why = reservation.host.explain(error);
+            let why = reservation.host.explain(&error);
             tracing::error!(group, "group {group} stops: {why}");
             why
         }
@@ -164,6 +166,9 @@ async fn join_or_check<D: GroupDirectory>(
         if was_member { home } else { bootstrap_or_join(host, group, dir, home).await? };
     let local = local_member(host, group, dir, home.identity())?;
     let recovered = home.recovered();
+    if was_member {
+        wait_for_voters(host, local, &recovered).await?;
+    }
     if was_member && let Some(why) = rollback::check(host, local, &recovered).await {
         tracing::error!(group, "this member of group {group} is fenced: {why}");
         let dir = dir.to_path_buf();
@@ -174,6 +179,28 @@ async fn join_or_check<D: GroupDirectory>(
     Ok((home, local))
 }
 
+/// Waits until a member whose folder is a copy has heard enough voters.
+async fn wait_for_voters(
+    host: &HostCore,
+    local: LocalMember,
+    recovered: &Recovered,
+) -> Result<(), GroupError> {
+    let group = local.group;
+    let log_limiter = LogLimiter::default();
+    let mut stopping = host.groups.stopping();
+    loop {
+        let awaited = rollback::awaited_nodes(host, local, recovered);
+        if awaited.is_empty() {
+            return Ok(());
+        }
+        let why = waiting_reason(&awaited);
+        if log_limiter.is_news("awaited", &why) {
+            tracing::warn!(group, "group {group} does not start yet: {why}");
+        }
+        pause(&mut stopping, group).await?;
+    }
+}
+
 /// Waits until group 0 runs here: a fenced host takes part in no group.
 async fn wait_for_host(host: &HostCore, group: u64) -> Result<(), GroupError> {
     let mut stopping = host.groups.stopping();
@@ -181,8 +208,8 @@ async fn wait_for_host(host: &HostCore, group: u64) -> Result<(), GroupError> {
         let published = host.primary.state.get();
         match (&published.phase, &published.replica) {
             (Phase::Stopping | Phase::Stopped(_), _) => return Err(GroupError::Stopping(group)),
-            (Phase::Running, Some(replica)) => match &replica.held {
-                Some(why) => return Err(GroupError::Held(why.clone())),
+            (Phase::Running, Some(replica)) => match &replica.fenced {
+                Some(why) => return Err(GroupError::Fenced(why.clone())),
                 None => return Ok(()),
             },
             _ => pause(&mut stopping, group).await?,

@@ -28,7 +28,7 @@ pub enum GroupError {
     Stopping(u64),
     /// The node itself is fenced.
     #[error("this node is fenced, so none of its groups may vote: {0}")]
-    Held(String),
+    Fenced(String),
     /// The directory cannot be created.
     #[error("directory {dir} of the group: {error}")]
     Disk {

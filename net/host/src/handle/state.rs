@@ -12,8 +12,8 @@ use tokio::sync::watch;
 pub enum Phase {
     /// Opening its files.
     Starting,
-    /// The node is empty and waits to bootstrap or join a cluster. The text names the peers it is
-    /// waiting for.
+    /// The node is empty and waits to bootstrap or join a cluster, or its directory is a copy and
+    /// waits for the other voters. The text names the peers it is waiting for.
     Waiting(String),
     /// The replica runs.
     Running,
@@ -92,7 +92,7 @@ impl Published {
     fn progress(&self) -> impl PartialEq {
         let replica = self.replica.as_ref().map(|replica| {
             let is_ready = replica.not_ready.is_none();
-            let is_fenced = replica.held.is_some();
+            let is_fenced = replica.fenced.is_some();
             (replica.applied.last, replica.hard.term, replica.role, is_ready, is_fenced)
         });
         (&self.phase, replica)
@@ -174,7 +174,7 @@ impl State {
     pub async fn decided(&self) -> Arc<Published> {
         // The replica is published just before the phase changes, and until then the status gives no reason.
         let is_fenced = |it: &Published| {
-            it.phase == Phase::Running && it.replica.as_ref().is_some_and(|it| it.held.is_some())
+            it.phase == Phase::Running && it.replica.as_ref().is_some_and(|it| it.fenced.is_some())
         };
         self.wait_for(|it| it.not_ready().is_none() || it.is_ending() || is_fenced(it)).await
     }

@@ -170,7 +170,7 @@ impl HostCore {
     /// The node that the request adds, if its build cannot read the cluster's state. This is checked before each step.
     fn unfit_newcomer(&self, request: &MembershipRequest) -> Option<Hello> {
         let (name, registry) = (request.newcomer()?, self.registry()?);
-        let connected = self.peers.acquaintances().into_values().filter(|it| it.connections > 0);
+        let connected = self.peers.known_peers().into_values().filter(|it| it.connections > 0);
         connected
             .map(|it| it.hello)
             .find(|it| it.name == name && !registry.admits(&(it.build.clone(), it.newest_type)))

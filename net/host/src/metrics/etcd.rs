@@ -1,7 +1,8 @@
 //! The measurements that etcd's alerts read, under etcd's names and labels.
 
-use super::{Histogram, Metrics, line};
+use super::{Histogram, Metrics};
 use crate::clock;
+use crate::exposition::Samples;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::{MemberId, Micros, Term};
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ const CODES: [&str; 17] = [
 /// The calls of one gRPC method.
 #[derive(Debug, Default)]
 pub struct Rpc {
-    labels: String,
+    labels: [(&'static str, &'static str); 3],
     started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
     /// Only for a unary method.
@@ -40,16 +41,14 @@ impl Rpc {
         self.latency.iter().for_each(|latency| latency.note(micros));
     }
 
-    fn render(&self, out: &mut String) {
-        let labels = &self.labels;
-        let started = self.started.load(Ordering::Relaxed);
-        line(out, &format!("grpc_server_started_total{{{labels}}}"), started);
+    fn sample(&self, out: &mut Samples) {
+        out.add("grpc_server_started_total", &self.labels, self.started.load(Ordering::Relaxed));
         for (code, count) in CODES.iter().zip(&self.handled) {
-            let series = format!("grpc_server_handled_total{{grpc_code=\"{code}\",{labels}}}");
-            line(out, &series, count.load(Ordering::Relaxed));
+            let labels = [&[("grpc_code", *code)][..], &self.labels].concat();
+            out.add("grpc_server_handled_total", &labels, count.load(Ordering::Relaxed));
         }
         if let Some(latency) = &self.latency {
-            latency.render("grpc_server_handling_seconds", &format!("{labels},"), out);
+            latency.sample("grpc_server_handling_seconds", &self.labels, out);
         }
     }
 }
@@ -78,10 +77,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Metrics {
     /// The counters of the gRPC method `/SERVICE/METHOD`. `kind` is `unary`, `server_stream` or `bidi_stream`.
     #[doc(hidden)]
-    pub fn rpc(&self, path: &'static str, kind: &str) -> Arc<Rpc> {
+    pub fn rpc(&self, path: &'static str, kind: &'static str) -> Arc<Rpc> {
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-        let labels =
-            format!("grpc_method=\"{method}\",grpc_service=\"{service}\",grpc_type=\"{kind}\"");
+        let labels = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
         let rpc =
             Rpc { labels, latency: (kind == "unary").then(Histogram::default), ..Rpc::default() };
         Arc::clone(lock(&self.etcd.rpcs).entry(path).or_insert_with(|| Arc::new(rpc)))
@@ -120,39 +118,32 @@ impl Metrics {
         }
     }
 
-    /// The counters and histograms with etcd's names, as Prometheus text. `peers` are the other members.
+    /// Adds the counters and histograms with etcd's names. `peers` are the other members.
     #[doc(hidden)]
-    pub fn render_etcd(&self, peers: &[MemberId]) -> String {
-        let mut out = String::new();
+    pub fn sample_etcd(&self, peers: &[MemberId], out: &mut Samples) {
         for (name, count) in [
             ("etcd_server_leader_changes_seen_total", &self.etcd.leader_changes),
             ("etcd_server_proposals_failed_total", &self.write_timeouts),
         ] {
-            line(&mut out, name, count.load(Ordering::Relaxed));
+            out.add(name, &[], count.load(Ordering::Relaxed));
         }
         let [log, store, ..] = &self.syncs;
-        log.render("etcd_disk_wal_fsync_duration_seconds", "", &mut out);
-        store.render("etcd_disk_backend_commit_duration_seconds", "", &mut out);
+        log.sample("etcd_disk_wal_fsync_duration_seconds", &[], out);
+        store.sample("etcd_disk_backend_commit_duration_seconds", &[], out);
         let mut known = lock(&self.etcd.peers);
         known.retain(|member, _| peers.contains(member));
         for member in peers {
-            let (peer, to) = (known.entry(*member).or_default(), format!("To=\"{:x}\"", member.0));
-            line(
-                &mut out,
-                &format!("etcd_network_peer_sent_failures_total{{{to}}}"),
-                peer.failures,
-            );
-            let name = "etcd_network_peer_round_trip_time_seconds";
-            peer.round_trips.render(name, &format!("{to},"), &mut out);
+            let peer = known.entry(*member).or_default();
+            let id = format!("{:x}", member.0);
+            let labels = [("To", id.as_str())];
+            out.add("etcd_network_peer_sent_failures_total", &labels, peer.failures);
+            peer.round_trips.sample("etcd_network_peer_round_trip_time_seconds", &labels, out);
         }
-        out
     }
 
-    /// The metrics of all gRPC methods, as Prometheus text.
+    /// Adds the metrics of all gRPC methods.
     #[doc(hidden)]
-    pub fn render_rpcs(&self) -> String {
-        let mut out = String::new();
-        lock(&self.etcd.rpcs).values().for_each(|rpc| rpc.render(&mut out));
-        out
+    pub fn sample_rpcs(&self, out: &mut Samples) {
+        lock(&self.etcd.rpcs).values().for_each(|rpc| rpc.sample(out));
     }
 }

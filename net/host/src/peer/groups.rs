@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::PeerRecord;
+use holdfast_consensus::peer_records::PeerRecord;
 use holdfast_consensus::wire::{Frame, FrameKind, decode_message, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::collections::{BTreeMap, VecDeque};
@@ -229,10 +229,10 @@ pub(super) struct GroupBatch {
 impl GroupBatch {
     /// Encodes the messages that the peer supports, and returns the others to the group. A message
     /// that exceeds the frame limit is dropped and counted.
-    pub(super) fn encode(self, shared: &Shared, understands: &Capabilities) -> BytesMut {
+    pub(super) fn encode(self, shared: &Shared, capabilities: &Capabilities) -> BytesMut {
         let (mut bytes, mut count) = (BytesMut::new(), 0);
         for (to, message) in self.messages {
-            let message = match understands.pass(message) {
+            let message = match capabilities.pass(message) {
                 Ok(message) => message,
                 Err(unknown) => {
                     shared.metrics.dropped(Dropped::PeerTooOld.label());

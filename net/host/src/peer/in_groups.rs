@@ -11,7 +11,7 @@ use super::open::{DialTarget, Opener};
 use super::remote::Peer;
 use super::{Peers, Shared};
 use holdfast_consensus::message::{Message, SendLane};
-use holdfast_consensus::testimony::{PeerRecord, PeerRecords};
+use holdfast_consensus::peer_records::{PeerRecord, PeerRecords};
 use holdfast_consensus::wire::Introduction;
 use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;

@@ -14,7 +14,7 @@ impl Peers {
     #[doc(hidden)]
     #[must_use]
     pub fn linked(&self) -> BTreeSet<MemberId> {
-        let known = self.acquaintances();
+        let known = self.known_peers();
         let routes = self.shared.routes.read().unwrap_or_else(PoisonError::into_inner);
         let linked = routes.iter().filter(|(member, peer)| {
             let sends = LANES.iter().all(|lane| peer.outbox(*lane).is_up());

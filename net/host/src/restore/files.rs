@@ -2,6 +2,7 @@
 
 use crate::clock;
 use crate::error::HostError;
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSink, SnapshotStore};
 use holdfast_consensus::{ClusterId, Membership};
@@ -13,7 +14,6 @@ use holdfast_log::restore::restored_index;
 use holdfast_log::{
     DataDir, Disk, HomeError, IdentityState, Overlay, RealDisk, RealFile, inspect, remedy,
 };
-use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -242,6 +242,7 @@ pub(super) fn failed(disk: &RealDisk) -> impl Fn(io::Error) -> HostError {
     }
 }
 
-pub(super) fn rejected(disk: &RealDisk, why: impl Display) -> HostError {
-    HomeError::Refused(format!("the data directory {} {why}", disk.root().display())).into()
+pub(super) fn rejected(disk: &RealDisk, why: impl Into<Problem>) -> HostError {
+    let with_path = |why| format!("the data directory {} {why}", disk.root().display());
+    HomeError::Refused(why.into().map(with_path)).into()
 }

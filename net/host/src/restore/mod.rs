@@ -15,16 +15,17 @@ pub use export::{export, replace_with};
 pub use recover::{OpenOptions, last_entry, recover};
 
 use crate::clock;
-use crate::config::wrong;
 use crate::error::HostError;
 use files::{lock, seed};
+use holdfast_consensus::fault::Problem;
 use holdfast_consensus::{ClusterId, Membership, Recovered};
-use holdfast_durable::internal::{Advised, Backup, Input};
+use holdfast_durable::internal::{Backup, Input};
 use holdfast_log::disk::tree::{self, exists, if_present, remove_file};
 use holdfast_log::layout::{self, INCOMPLETE, RECOVERY, Role};
 use holdfast_log::startup::Directory;
 use holdfast_log::{
-    Admit, DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, inspect, whole,
+    Admit, DataDir, Disk, HomeOptions, Identity, IdentityState, RealDisk, disk::atomic_file,
+    inspect,
 };
 use std::io;
 use std::path::PathBuf;
@@ -32,17 +33,17 @@ use std::path::PathBuf;
 /// A backup that is read only if the directory is empty.
 pub(crate) struct BackupFile {
     pub(crate) path: PathBuf,
-    pub(crate) load: fn(Box<dyn Input>) -> Result<Backup, Advised<String>>,
+    pub(crate) load: fn(Box<dyn Input>) -> Result<Backup, Problem>,
 }
 
 impl BackupFile {
-    pub(crate) fn read(&self) -> Result<Backup, Advised<HostError>> {
+    pub(crate) fn read(&self) -> Result<Backup, HostError> {
         let file = holdfast_env::open_file(&self.path).map_err(|error| {
             format!("cannot be read: {error}; correct the path, or remove the setting to join an existing cluster")
         });
-        let backup = file.map_err(Advised::from).and_then(|file| (self.load)(Box::new(file)));
-        let invalid = |why| wrong("restore_from", format!("{} {why}", self.path.display())).into();
-        backup.map_err(|advised| advised.map(invalid))
+        let backup = file.map_err(Problem::from).and_then(|file| (self.load)(Box::new(file)));
+        let with_path = |why| format!("{} {why}", self.path.display());
+        backup.map_err(|problem| HostError::Backup(problem.map(with_path)))
     }
 }
 
@@ -93,7 +94,7 @@ struct Checks<F, M> {
 }
 
 impl<F: FnOnce(&Identity) -> Result<M, HostError>, M> Admit<RealDisk> for Checks<F, M> {
-    fn files(&mut self, disk: &RealDisk) -> Result<(), String> {
+    fn files(&mut self, disk: &RealDisk) -> Result<(), Problem> {
         let unfinished = "has an unfinished recovery; call `Builder::recover` again";
         self.found = match exists(disk, RECOVERY) {
             Ok(false) => None,
@@ -103,11 +104,11 @@ impl<F: FnOnce(&Identity) -> Result<M, HostError>, M> Admit<RealDisk> for Checks
         self.verdict()
     }
 
-    fn member(&mut self, _: &RealDisk, _: &Identity) -> Result<(), String> {
+    fn member(&mut self, _: &RealDisk, _: &Identity) -> Result<(), Problem> {
         Ok(())
     }
 
-    fn log(&mut self, _: &RealDisk, identity: &Identity, _: &Recovered) -> Result<(), String> {
+    fn log(&mut self, _: &RealDisk, identity: &Identity, _: &Recovered) -> Result<(), Problem> {
         if let Some(open) = self.open_state.take() {
             self.found = Some(open(identity));
         }
@@ -116,9 +117,9 @@ impl<F: FnOnce(&Identity) -> Result<M, HostError>, M> Admit<RealDisk> for Checks
 }
 
 impl<F, M> Checks<F, M> {
-    fn verdict(&self) -> Result<(), String> {
+    fn verdict(&self) -> Result<(), Problem> {
         match &self.found {
-            Some(Err(error)) => Err(error.to_string()),
+            Some(Err(error)) => Err(Problem::of(error)),
             _ => Ok(()),
         }
     }
@@ -160,7 +161,7 @@ impl Directory for HostDirectory {
             return Ok(self.home.create(id, epoch, first)?);
         };
         let failed = files::failed(&self.disk);
-        whole::replace(&self.disk, INCOMPLETE, &[]).map_err(&failed)?;
+        atomic_file::replace(&self.disk, INCOMPLETE, &[]).map_err(&failed)?;
         // With the given epoch, the other members would write a first entry and could elect a leader without the state.
         seed(&mut self.home, backup, (id, !epoch), first, clock::wall_millis())?;
         clean_up(&self.disk, true).map_err(failed)

@@ -5,16 +5,19 @@ use super::files::{RECORD_MAX, failed, lock, preview, rejected, seed};
 use super::sequence::{self, Recovery};
 use crate::error::HostError;
 use crate::rivals::Source;
+use holdfast_consensus::fault::{HasRemedy, Problem};
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{LogId, Membership};
 use holdfast_durable::internal::{
-    Advised, Backup, BackupCall, Cursor, HAS_GROUPS, StoreSettings, check_log,
+    Backup, BackupCall, Cursor, HAS_GROUPS, StoreSettings, check_log,
 };
 use holdfast_durable::replicated::Replicated;
 use holdfast_log::disk::tree::exists;
 use holdfast_log::layout::{IMAGE, RECOVERY, RESTORED};
 use holdfast_log::restore::catch_up;
-use holdfast_log::{DataDir, Disk, HomeOptions, IdentityState, Mode, RealDisk, inspect, whole};
+use holdfast_log::{
+    DataDir, Disk, HomeOptions, IdentityState, Mode, RealDisk, disk::atomic_file, inspect,
+};
 use std::error::Error;
 use std::io;
 use std::marker::PhantomData;
@@ -38,26 +41,23 @@ pub struct OpenOptions {
 fn last_state<A: Replicated>(
     disk: &RealDisk,
     options: &OpenOptions,
-) -> Result<(A::Preview, Source), Advised<HostError>> {
-    let identity = inspect::identity(disk).map_err(HostError::from)?;
+) -> Result<(A::Preview, Source), HostError> {
+    let identity = inspect::identity(disk)?;
     if identity.is_none_or(|it| it.state == IdentityState::Empty) {
-        return Err(
-            rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")).into()
-        );
+        return Err(rejected(disk, format!("holds no member; check the path, {USE_ANOTHER}")));
     }
     let overlay = preview(disk).map_err(failed(disk))?;
-    let (_, identity, log) =
-        DataDir::open(overlay.clone(), &options.home).map_err(HostError::from)?.into_parts();
-    let mut advice = None;
+    let (_, identity, log) = DataDir::open(overlay.clone(), &options.home)?.into_parts();
+    let mut remedy = None;
     let apply_log = || -> Result<_, Box<dyn Error>> {
         let recovered = log.recovered();
         let mut state = A::open_preview(disk, overlay, &options.store)
-            .inspect_err(|error| advice = error.advice)?;
+            .inspect_err(|error| remedy = error.remedy())?;
         // The verified part of a fenced log may end anywhere, so it cannot be compared with the state.
-        if recovered.held.is_none() {
+        if recovered.fenced.is_none() {
             recovered.reconcile(state.applied().last).map_err(|why| why.to_string())?;
         }
-        check_log(&state.view(), &log).inspect_err(|error| advice = error.advice)?;
+        check_log(&state.view(), &log).inspect_err(|error| remedy = error.remedy())?;
         let corrupt = catch_up::<Box<dyn Error>>(&log, &mut state)?;
         if state.applied().last == LogId::default() {
             return Err("it has no intact entry".into());
@@ -65,15 +65,15 @@ fn last_state<A: Replicated>(
         let membership = state.view().membership();
         Ok((
             state,
-            sequence::risk(identity.member, &membership, corrupt, recovered.held.as_deref()),
+            sequence::risk(identity.member, &membership, corrupt, recovered.fenced.as_deref()),
         ))
     };
-    let (state, risk) = apply_log().map_err(|why| Advised {
-        error: rejected(disk, format!("cannot be recovered ({why}); {USE_ANOTHER}")),
-        advice,
+    let (state, risk) = apply_log().map_err(|why| {
+        let message = format!("cannot be recovered ({why}); {USE_ANOTHER}");
+        rejected(disk, Problem { message, remedy })
     })?;
     if state.view().group_changes() > 0 {
-        return Err(rejected(disk, HAS_GROUPS).into());
+        return Err(rejected(disk, HAS_GROUPS));
     }
     match risk {
         Some(risk) if !options.accept_loss => {
@@ -82,7 +82,7 @@ fn last_state<A: Replicated>(
                 "holds the state through {last}, but {risk}. Another member may have more; {USE_ANOTHER}. \
                  `Builder::accept_loss` uses this one anyway"
             );
-            return Err(rejected(disk, why).into());
+            return Err(rejected(disk, why));
         }
         Some(risk) => {
             tracing::warn!("accepting a possible loss in {}: {risk}", disk.root().display())
@@ -96,7 +96,7 @@ fn last_state<A: Replicated>(
 pub fn last_entry<A: Replicated>(
     disk: &RealDisk,
     options: &OpenOptions,
-) -> Result<LogId, Advised<HostError>> {
+) -> Result<LogId, HostError> {
     let _lock = lock(disk)?;
     match exists(disk, RECOVERY).map_err(failed(disk))? {
         true => Ok(saved_state::<A>(disk)?.last),
@@ -110,7 +110,7 @@ pub fn recover<A: Replicated>(
     options: &OpenOptions,
     epoch: u64,
     now_ms: u64,
-) -> Result<LogId, Advised<HostError>> {
+) -> Result<LogId, HostError> {
     sequence::run(
         disk,
         Steps::<A> { options, epoch, now_ms, last: LogId::default(), app: PhantomData },
@@ -130,14 +130,14 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
     type Record = Source;
     type Image = Backup;
     type Outcome = LogId;
-    type Error = Advised<HostError>;
+    type Error = HostError;
 
     fn save(&mut self, disk: &RealDisk) -> Result<Source, Self::Error> {
         let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
         let write = |file: &_| export::write(&state.view(), file, &BackupCall::default());
         export::replace(disk, IMAGE, &format!("{IMAGE}.new"), write).map_err(&failed)?;
         // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
-        let earlier = whole::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
+        let earlier = atomic_file::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
         Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
     }
 
@@ -151,11 +151,11 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
         source: &Source,
         image: Backup,
     ) -> Result<(), Self::Error> {
-        let mut home = DataDir::open(disk.clone(), &self.options.home).map_err(HostError::from)?;
+        let mut home = DataDir::open(disk.clone(), &self.options.home)?;
         let alone =
             Membership::of_voters([(home.identity().member, self.options.home.name.clone())]);
         self.last = image.last;
-        Ok(seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)?)
+        seed(&mut home, image, (source.cluster, self.epoch), alone, self.now_ms)
     }
 
     /// The first start uses the record to tell old members from other recovered ones.
@@ -166,8 +166,9 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
     }
 }
 
-fn saved_state<A: Replicated>(disk: &RealDisk) -> Result<Backup, Advised<HostError>> {
+fn saved_state<A: Replicated>(disk: &RealDisk) -> Result<Backup, HostError> {
     let image = disk.open(IMAGE, Mode::Read).map_err(failed(disk))?;
-    let unfinished = |why| rejected(disk, format!("has an unfinished recovery, but {IMAGE} {why}"));
-    Backup::load::<A>(Box::new(Cursor::from(image))).map_err(|advised| advised.map(unfinished))
+    let unfinished = |why| format!("has an unfinished recovery, but {IMAGE} {why}");
+    let backup = Backup::load::<A>(Box::new(Cursor::from(image)));
+    backup.map_err(|problem| rejected(disk, problem.map(unfinished)))
 }

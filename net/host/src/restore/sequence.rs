@@ -10,7 +10,7 @@ use super::files::{RECORD_MAX, failed, lock, member_files, move_old_files};
 use crate::error::HostError;
 use holdfast_consensus::{Index, MemberId, Membership};
 use holdfast_log::layout::{IMAGE, RECOVERY};
-use holdfast_log::{HomeError, RealDisk, whole};
+use holdfast_log::{HomeError, RealDisk, disk::atomic_file};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -66,22 +66,23 @@ pub fn risk(
 /// Recovers a stopped member, or completes an interrupted recovery.
 pub fn run<R: Recovery>(disk: &RealDisk, mut steps: R) -> Result<R::Outcome, R::Error> {
     let ((_lock, disk), failed) = (lock(disk)?, failed(disk));
-    let record = if let Some(text) = whole::read(&disk, RECOVERY, RECORD_MAX).map_err(&failed)? {
-        serde_json::from_slice(&text)
-            .map_err(|error| {
-                let why = format!("{RECOVERY} is corrupt ({error}); use {IMAGE} as a backup");
-                HomeError::Disk(format!(
-                    "{} has an unfinished recovery, but {why}",
-                    disk.root().display()
-                ))
-            })
-            .map_err(HostError::from)?
-    } else {
-        let record = steps.save(&disk)?;
-        let write = || disk.replace_private(RECOVERY, &serde_json::to_vec_pretty(&record)?);
-        write().map_err(&failed)?;
-        record
-    };
+    let record =
+        if let Some(text) = atomic_file::read(&disk, RECOVERY, RECORD_MAX).map_err(&failed)? {
+            serde_json::from_slice(&text)
+                .map_err(|error| {
+                    let why = format!("{RECOVERY} is corrupt ({error}); use {IMAGE} as a backup");
+                    HomeError::Disk(format!(
+                        "{} has an unfinished recovery, but {why}",
+                        disk.root().display()
+                    ))
+                })
+                .map_err(HostError::from)?
+        } else {
+            let record = steps.save(&disk)?;
+            let write = || disk.replace_private(RECOVERY, &serde_json::to_vec_pretty(&record)?);
+            write().map_err(&failed)?;
+            record
+        };
     if let Some(image) = R::open(&disk, &record)? {
         let group = R::group(&record);
         let old = member_files(&disk, group.as_deref());

@@ -112,7 +112,7 @@ fn assert_restored(disk: &MemDisk) -> (u64, Membership) {
     install_snapshot(&log, &recovered.snapshot.unwrap(), &mut machine).unwrap();
     assert_eq!(machine.view().read(|list| list.0.clone()), WORDS);
     assert_eq!((recovered.last, recovered.time), (machine.applied().last, TIME));
-    assert!(recovered.last.index.0 > 1 << 40 && recovered.held.is_none());
+    assert!(recovered.last.index.0 > 1 << 40 && recovered.fenced.is_none());
     assert_eq!((identity.cluster, identity.state), (CLUSTER, IdentityState::Formed));
     assert!(machine.view().membership().is_voter(identity.member));
     (identity.epoch, machine.view().membership())
@@ -232,7 +232,7 @@ fn fenced_corrupt_or_removed_survivor_is_recovered_only_with_consent() {
 fn rejected_state_leaves_the_directory_unchanged() {
     let disk = survivor(None).0;
     let before = disk.files();
-    let reject = |_: &Identity| Err::<(), _>(HostError::Machine("it is corrupt".to_owned()));
+    let reject = |_: &Identity| Err::<(), _>(HostError::Machine("it is corrupt".into()));
     let error = HostDirectory::open(&real(&disk), &options(1), reject).err();
     assert!(matches!(error, Some(HostError::Machine(_))), "{error:?}");
     assert!(disk.files() == before);
@@ -245,7 +245,7 @@ fn additional_groups_are_rejected() {
     for error in [
         export(&view, &real(&disk), "backup", &Default::default()).unwrap_err().to_string(),
         recover::<List>(&real(&disk), &offline(7), 70, 0).unwrap_err().to_string(),
-        Backup::load::<List>(Box::new(std::io::Cursor::new(bytes))).err().unwrap().error,
+        Backup::load::<List>(Box::new(std::io::Cursor::new(bytes))).err().unwrap().message,
     ] {
         assert!(error.contains("additional Raft groups"), "{error}");
     }

@@ -7,15 +7,16 @@ use super::RealLog;
 use super::rollback::RollbackDetector;
 use crate::handle::membership::describe;
 use crate::host_core::HostCore;
-use crate::host_core::with_remedy;
+use crate::host_core::rollback_reason;
 use crate::peer::groups::Port;
 use crate::peer::{Configured, reach};
 use holdfast_consensus::comparison::DigestReport;
 use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::fault::{Problem, Remedy};
 use holdfast_consensus::job::ReplicaInput;
 use holdfast_consensus::message::{Message, Outcome, SendLane};
+use holdfast_consensus::peer_records::StateAtOpen;
 use holdfast_consensus::replica::{Replica, ReplicaStatus};
-use holdfast_consensus::testimony::StateAtOpen;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Index, MemberId, Membership};
 use std::sync::Arc;
@@ -84,6 +85,14 @@ impl Link {
         }
     }
 
+    /// The problem of this member, which is fenced for this reason. In an additional group, a rollback has its own advice.
+    pub(super) fn fence_problem(&self, why: &str) -> Problem {
+        match (&self.kind, Remedy::of_fence(why)) {
+            (Kind::Additional { .. }, Remedy::Replace) => why.into(),
+            (_, remedy) => Problem::new(why, remedy),
+        }
+    }
+
     /// Returns why the member must be fenced, if a peer record shows state that its directory has
     /// lost.
     pub(super) fn rolled_back(&self, status: &ReplicaStatus) -> Option<String> {
@@ -91,11 +100,11 @@ impl Link {
         let why = match &self.kind {
             Kind::Primary { at_open, .. } => {
                 let why = at_open.forgotten_since(&peers.told(), now, peers.highest_reported());
-                why.map(|why| with_remedy(&why, &self.host.settings))
+                why.map(|why| rollback_reason(&why))
             }
             Kind::Additional { port, detector } => detector.detect(&port.take_records(), now),
         };
-        why.filter(|_| status.held.is_none())
+        why.filter(|_| status.fenced.is_none())
     }
 
     /// Returns a description once a peer has shown that this host was removed from the cluster.

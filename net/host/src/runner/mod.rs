@@ -429,8 +429,9 @@ impl<M: StateMachine> Runner<M> {
     fn publish(&mut self) {
         (self.publish_at, self.published_at) = (None, self.now);
         let mut status = self.replica.status(self.now);
-        for why in status.not_ready.iter_mut().chain(&mut status.held) {
-            *why = self.link.host.explain(&why);
+        if let Some(why) = &mut status.fenced {
+            *why = self.link.host.explain(&self.link.fence_problem(why));
+            status.not_ready = Some(format!("this member is fenced: {why}"));
         }
         if let Some(why) = status.not_ready.as_mut().filter(|_| status.leader.is_none()) {
             why.push_str(&reach::unreachable_hint(&self.link.host.peers.missed()));

@@ -26,7 +26,7 @@ pub(super) fn report(
     }
     record_corruption(event, metrics);
     if let Some(text) = describe_failure(event, log_limiter) {
-        return tracing::error!("{}", host.explain(text));
+        return tracing::error!("{text}");
     }
     match event {
         Event::Role { role, term } => {
@@ -80,7 +80,7 @@ pub(crate) fn report_in(group: u64, event: &Event, host: &HostCore, log_limiter:
     }
     record_corruption(event, &host.metrics);
     if let Some(text) = describe_failure(event, log_limiter) {
-        return tracing::error!(group, "group {group}: {}", host.explain(text));
+        return tracing::error!(group, "group {group}: {text}");
     }
     match event {
         Event::Role { role: RoleKind::Leader, term } => {

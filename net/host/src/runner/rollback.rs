@@ -2,7 +2,7 @@
 
 use crate::host_core::HostCore;
 use holdfast_consensus::message::Message;
-use holdfast_consensus::testimony::{PeerRecord, StateAtOpen, acknowledged};
+use holdfast_consensus::peer_records::{PeerRecord, StateAtOpen, acknowledged};
 use holdfast_consensus::{HardState, LogId, Recovered};
 use holdfast_log::home::group_dir;
 

@@ -1,9 +1,8 @@
 //! Waits until an empty directory bootstraps or joins a cluster.
 
-use super::{Directory, Event, Startup};
+use super::{Directory, Event, Startup, UPDATE_EVERY};
 use crate::clock;
 use crate::error::HostError;
-use crate::handle::state::Phase;
 use crate::log_limiter::LogLimiter;
 use crate::peer::reach;
 use crate::wording::Advice;
@@ -12,11 +11,8 @@ use holdfast_consensus::duty::rollback::LISTEN_ALONE;
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::time::Duration;
 
-/// How often a waiting host updates its list of unreachable peers.
-const UPDATE_EVERY: Duration = Duration::from_secs(1);
-
 impl Startup {
-    pub(super) fn forming(&self, member: MemberId) -> Bootstrap {
+    pub(super) fn bootstrap_for(&self, member: MemberId) -> Bootstrap {
         let settings = &self.host.settings;
         Bootstrap::new(&settings.name, member, &settings.bootstrap)
             .restoring(self.backup.clone())
@@ -30,8 +26,8 @@ impl Startup {
         on_bootstrap: impl FnOnce(),
     ) -> Result<bool, E> {
         let (settings, log_limiter) = (&self.host.settings, LogLimiter::default());
-        let mut forming = self.forming(directory.identity().member);
-        let mut step = forming.step();
+        let mut bootstrap = self.bootstrap_for(directory.identity().member);
+        let mut step = bootstrap.step();
         // A single initial member may have bootstrapped before and lost its directory. Members that joined it still
         // dial its address, so it listens for them before it creates a second cluster there.
         let is_alone = matches!(step, Step::Found { .. });
@@ -46,7 +42,7 @@ impl Startup {
                     return self.create(directory, membership).map(|()| true);
                 }
                 Step::Adopt { cluster, epoch } => {
-                    let first = forming.first_configuration();
+                    let first = bootstrap.first_configuration();
                     if first.is_some() {
                         on_bootstrap();
                     }
@@ -60,20 +56,22 @@ impl Startup {
                     self.report(&log_limiter, self.waiting_for(&missing) + &missed, false);
                 }
                 // This is no error for a host that waits to be added.
-                Step::Refuse(text) => {
+                Step::Refuse(problem) => {
                     let is_error = !settings.bootstrap.is_empty() && self.restore.is_none();
-                    self.report(&log_limiter, text, is_error)
+                    self.report(&log_limiter, self.host.explain(&problem), is_error)
                 }
-                Step::Stranger(text) => self.report(&log_limiter, text, true),
+                Step::Stranger(problem) => {
+                    self.report(&log_limiter, self.host.explain(&problem), true)
+                }
             }
             step = match self.next_event(listens.unwrap_or(UPDATE_EVERY)).await {
-                Some(Event::Hello(hello)) => forming.hello(&hello),
+                Some(Event::Hello(hello)) => bootstrap.hello(&hello),
                 Some(Event::Gone(name)) => {
-                    forming.gone(&name);
-                    forming.step()
+                    bootstrap.gone(&name);
+                    bootstrap.step()
                 }
                 Some(Event::Stop) => return Ok(false),
-                None => forming.step(),
+                None => bootstrap.step(),
             };
         }
     }
@@ -97,7 +95,8 @@ impl Startup {
     /// Tells the peers that this host belongs to a cluster now.
     fn announce(&self, cluster: ClusterId, epoch: u64, membership: Membership) {
         self.host.peers.present(true, |me| {
-            (me.cluster, me.epoch, me.forming, me.membership) = (cluster, epoch, None, membership);
+            (me.cluster, me.epoch, me.initial_members, me.membership) =
+                (cluster, epoch, None, membership);
         });
     }
 
@@ -112,21 +111,6 @@ impl Startup {
                 format!("all members are here; waiting for {first} to form the cluster")
             }
             (Some(_), _) => format!("waiting for {} to form a cluster", missing.join(", ")),
-        }
-    }
-
-    /// Publishes why the host waits, and logs it when it changes.
-    fn report(&self, log_limiter: &LogLimiter, text: String, is_error: bool) {
-        let text = self.host.explain(text);
-        if log_limiter.is_news("waiting", &text) {
-            match is_error {
-                true => tracing::error!("{text}"),
-                false => tracing::info!("{text}"),
-            }
-        }
-        let (state, waiting) = (&self.host.primary.state, Phase::Waiting(text));
-        if state.get().phase != waiting {
-            state.update(|p| p.phase = waiting);
         }
     }
 }

@@ -10,12 +10,14 @@ mod bootstrap;
 mod remembered;
 mod rollback;
 
+use crate::copies::CopiedGroups;
 use crate::critical::spawn_critical;
 use crate::error::HostError;
 use crate::handle::Handle;
 use crate::handle::inbox::{Inbox, Input, inbox};
 use crate::handle::state::{Phase, Published};
 use crate::host_core::{HostCore, Settings};
+use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use crate::peer::pace::PeerTimeouts;
 use crate::peer::{Listener, PeerEvent, Peers, Setup};
@@ -24,17 +26,17 @@ use crate::runner::link::Link;
 use crate::runner::{Opened, RealLog, Runner, Stopped};
 use crate::tls;
 use holdfast_consensus::bootstrap::AwaitedRestore;
+use holdfast_consensus::fault::HasRemedy;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
+use holdfast_consensus::peer_records::StateAtOpen;
 use holdfast_consensus::replica::Replica;
-use holdfast_consensus::testimony::StateAtOpen;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership, Term};
 use holdfast_env::{self as env, Executor};
 use holdfast_log::RealDisk;
 use holdfast_log::disk::Watch;
 use holdfast_log::startup::Directory;
-use std::fmt::Display;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +44,8 @@ use tokio::sync::oneshot;
 
 /// The limit of group 0's in-flight calls, in bytes.
 const CALL_BYTES: usize = 64 << 20;
+/// How often a waiting host updates its list of unreachable peers.
+const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 /// An input that matters before the replica runs.
 enum Event {
@@ -80,8 +84,8 @@ impl Startup {
     /// Creates the data directory and the transport. Call it inside a tokio runtime.
     pub fn new(settings: Settings) -> Result<Self, HostError> {
         let dir = &settings.data_dir;
-        let disk = env::create_disk(dir)
-            .map_err(|error| HostError::Disk { dir: dir.display().to_string(), error })?;
+        let disk_error = |error| HostError::Disk { dir: dir.display().to_string(), error };
+        let disk = env::create_disk(dir).map_err(disk_error)?;
         let executor = Arc::new(Executor::start("holdfast-raft").map_err(HostError::Thread)?);
         let ((sender, inbox), metrics) = (inbox(), Arc::new(Metrics::default()));
         let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
@@ -96,8 +100,9 @@ impl Startup {
             Peers::new(initial_hello(&settings), setup(&settings, &remembered), metrics, deliver)
         };
         peers.close_with_runtime();
-        let host =
-            Arc::new(HostCore::new(settings, peers, primary, remembered.contents.builds.clone())?);
+        let builds = remembered.contents.builds.clone();
+        let copies = CopiedGroups::new(remembered.copied_groups(&disk).map_err(disk_error)?);
+        let host = Arc::new(HostCore::new(settings, peers, primary, builds, copies)?);
         spawn_critical(
             "peers file writer",
             remembered::write_loop(Arc::clone(&host), remembered.written()),
@@ -118,7 +123,7 @@ impl Startup {
     }
 
     /// Runs `lifecycle` on the core thread. However it ends, the host then publishes that and closes its connections.
-    pub fn spawn<E: From<HostError> + Display + Send + 'static>(
+    pub fn spawn<E: From<HostError> + HasRemedy + Send + 'static>(
         self,
         lifecycle: impl AsyncFnOnce(Self) -> Result<(), E> + Send + 'static,
     ) -> Result<Running<E>, HostError> {
@@ -158,7 +163,8 @@ impl Startup {
             (me.member, me.cluster, me.epoch) = (identity.member, identity.cluster, identity.epoch);
             (me.boot, me.term) = (recovered.boot, recovered.hard.term);
             (me.durable, me.commit) = (recovered.last, recovered.commit);
-            me.forming = self.forming(identity.member).advertised().filter(|_| bootstraps);
+            me.initial_members =
+                self.bootstrap_for(identity.member).advertised().filter(|_| bootstraps);
             me.membership =
                 recovered.memberships.last().map(|(_, m)| m.clone()).unwrap_or_default();
         });
@@ -191,6 +197,7 @@ impl Startup {
         machine: M,
     ) -> Result<Stopped<M>, HostError> {
         let Self { host, inbox, executor, .. } = self;
+        replica.set_vote_floor(host.vote_floor.get().copied().unwrap_or_default());
         replica.allow_lag(host.settings.lag);
         replica.set_snapshot_policy(host.settings.snapshot_policy);
         let link = Link::primary(
@@ -217,6 +224,20 @@ impl Startup {
             remembered::write_at_shutdown(&host);
         }
         Ok(stopped)
+    }
+
+    /// Publishes why the host waits, and logs it when it changes.
+    fn report(&self, log_limiter: &LogLimiter, text: String, is_error: bool) {
+        if log_limiter.is_news("waiting", &text) {
+            match is_error {
+                true => tracing::error!("{text}"),
+                false => tracing::info!("{text}"),
+            }
+        }
+        let (state, waiting) = (&self.host.primary.state, Phase::Waiting(text));
+        if state.get().phase != waiting {
+            state.update(|p| p.phase = waiting);
+        }
     }
 
     /// Waits for an input. Calls are rejected, and peer messages are dropped because Raft resends what matters.
@@ -267,7 +288,7 @@ fn initial_hello(settings: &Settings) -> Hello {
         term: Term(0),
         durable: LogId::default(),
         commit: Index(0),
-        forming: None,
+        initial_members: None,
         membership: Membership::default(),
         http: settings.api.clone(),
         build: env!("CARGO_PKG_VERSION").to_owned(),

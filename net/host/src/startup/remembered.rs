@@ -7,6 +7,9 @@
 //! The file names its own inode and birth time. In a copy, addresses and entry types are ignored,
 //! so that a copied directory does not reach the original cluster by surprise. Peer records stay
 //! valid in a copy, within the cluster and recovery epoch that the file names.
+//!
+//! A copy waits for its peers without a time limit. A directory without the file is not known to be
+//! one, so an operator removes the file to consent to a start without them.
 
 use crate::clock;
 use crate::handle::state::Phase;
@@ -15,11 +18,13 @@ use crate::host_core::HostCore;
 use crate::log_limiter::LogLimiter;
 use crate::peer::{PeerAddress, Peers};
 use holdfast_consensus::handshake::Hello;
-use holdfast_consensus::testimony::PeerRecord;
+use holdfast_consensus::peer_records::PeerRecord;
 use holdfast_consensus::{LogId, MemberId, Term};
 use holdfast_env as env;
 use holdfast_log::disk::tree::remove_file;
-use holdfast_log::{Disk, DiskFile, Mode, RealDisk, whole};
+use holdfast_log::layout::GROUPS;
+use holdfast_log::{Disk, DiskFile, Mode, RealDisk, disk::atomic_file};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -48,6 +53,8 @@ pub(super) struct Contents {
     history: Option<String>,
     /// Which build each member ran.
     pub(super) builds: Builds,
+    /// See [`CopiedGroups`](crate::copies::CopiedGroups).
+    copied_groups: BTreeSet<u64>,
 }
 
 fn history(me: &Hello) -> String {
@@ -67,6 +74,7 @@ impl Contents {
             records: peers.memories(),
             in_groups: peers.group_records(),
             history: Some(history(&peers.me())),
+            copied_groups: host.copied_groups.lock().clone(),
         }
     }
 
@@ -82,6 +90,7 @@ impl Contents {
             |(group, record): (u64, PeerRecord)| (group, record.of, record.term, record.voted_for);
         (&self.addresses, &self.history) != (&written.addresses, &written.history)
             || self.builds != written.builds
+            || self.copied_groups != written.copied_groups
             || !self.all_records().map(vote_state).eq(written.all_records().map(vote_state))
     }
 }
@@ -101,27 +110,29 @@ impl FileId {
         Ok(Self { inode: disk.inode(name)?, born })
     }
 
-    /// True if `text` was written to this very file. Earlier builds wrote no birth time.
-    fn is_named_in(self, text: &str) -> bool {
-        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
+    /// True if `text` was written to another file. Earlier builds wrote no birth time, and a
+    /// truncated line shows nothing.
+    fn differs_from_that_in(self, text: &str) -> bool {
+        let lines = || text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+        let field = |name| lines().find_map(|line| line.strip_prefix(name));
         let births = field("born=").zip(self.born);
-        field("inode=") == Some(&self.inode.to_string())
-            && births.is_none_or(|(named, born)| named == born.to_string())
+        field("inode=").is_some_and(|named| named != self.inode.to_string())
+            || births.is_some_and(|(named, born)| named != born.to_string())
     }
 }
 
 /// The result of reading the file at startup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PeersFile {
-    /// The file is missing or is a copy, so the directory may be a copy too.
-    pub(super) moved: bool,
+    /// The file is a copy, and so is the rest of the directory.
+    pub(super) is_copy: bool,
     pub(super) contents: Contents,
 }
 
 impl PeersFile {
     /// True if the records belong to this member's cluster and recovery epoch.
     fn belongs_to(&self, me: &Hello) -> bool {
-        self.contents.history.as_ref().map_or(!self.moved, |named| *named == history(me))
+        self.contents.history.as_ref().map_or(!self.is_copy, |named| *named == history(me))
     }
 
     /// Restores the peer records. Call it once the transport's hello has the member's identity.
@@ -132,9 +143,21 @@ impl PeersFile {
         }
     }
 
+    /// The additional groups whose folders are known to be copies.
+    pub(super) fn copied_groups(&self, disk: &RealDisk) -> io::Result<BTreeSet<u64>> {
+        if !self.is_copy {
+            return Ok(self.contents.copied_groups.clone());
+        }
+        match disk.list(GROUPS) {
+            Ok(names) => Ok(names.iter().filter_map(|name| name.parse().ok()).collect()),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+            Err(e) => Err(e),
+        }
+    }
+
     /// Returns the contents if the file does not have to be rewritten.
     pub(super) fn written(&self) -> Option<Contents> {
-        (!self.moved).then(|| self.contents.clone())
+        (!self.is_copy).then(|| self.contents.clone())
     }
 }
 
@@ -144,7 +167,7 @@ pub(super) fn read(dir: &Path) -> PeersFile {
     let read = || -> io::Result<(FileId, String)> {
         let disk = env::open_disk(dir)?;
         let file = FileId::of(&disk, FILE)?;
-        let bytes = whole::read(&disk, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
+        let bytes = atomic_file::read(&disk, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
         Ok((file, String::from_utf8(bytes).map_err(io::Error::other)?))
     };
     match read() {
@@ -157,18 +180,18 @@ pub(super) fn read(dir: &Path) -> PeersFile {
             );
         }
     }
-    PeersFile { moved: true, contents: Contents::default() }
+    PeersFile::default()
 }
 
 fn parse(file: FileId, text: &str) -> PeersFile {
-    let moved = !file.is_named_in(text);
-    if moved {
+    let is_copy = file.differs_from_that_in(text);
+    if is_copy {
         tracing::info!(
             "this data directory is a copy; ignoring the peer addresses and versions stored in it"
         );
     }
     let entry = |line: &str| {
-        let (name, address) = line.split_once(" is at ").filter(|_| !moved)?;
+        let (name, address) = line.split_once(" is at ").filter(|_| !is_copy)?;
         Some(PeerAddress { name: name.to_owned(), address: address.to_owned() })
     };
     let in_group = |line: &str| {
@@ -180,9 +203,15 @@ fn parse(file: FileId, text: &str) -> PeersFile {
         records: text.lines().filter_map(parse_record).collect(),
         in_groups: text.lines().filter_map(in_group).collect(),
         history: text.lines().find_map(|line| line.strip_prefix("history=")).map(str::to_owned),
-        builds: text.lines().filter(|_| !moved).filter_map(build).collect(),
+        builds: text.lines().filter(|_| !is_copy).filter_map(build).collect(),
+        copied_groups: text.lines().filter_map(copied_group).collect(),
     };
-    PeersFile { moved, contents }
+    PeersFile { is_copy, contents }
+}
+
+/// `copied group 7`.
+fn copied_group(line: &str) -> Option<u64> {
+    line.strip_prefix("copied group ")?.parse().ok()
 }
 
 /// `member 2 knows type 1020 in build 0.1.0`.
@@ -225,10 +254,11 @@ fn parse_record(line: &str) -> Option<PeerRecord> {
 
 fn render(FileId { inode, born }: FileId, contents: &Contents) -> String {
     let mut text = format!(
-        "# Where the other members were last met, and what they had promised. It may be removed.\ninode={inode}\n"
+        "# Where the other members were last met, and what they had promised.\ninode={inode}\n"
     );
     text.extend(born.map(|born| format!("born={born}\n")));
     text.extend(contents.history.iter().map(|history| format!("history={history}\n")));
+    text.extend(contents.copied_groups.iter().map(|group| format!("copied group {group}\n")));
     for PeerAddress { name, address } in &contents.addresses {
         // Writing to a string cannot fail.
         if writeln!(text, "{name} is at {address}").is_err() {}
@@ -271,9 +301,16 @@ fn persist(host: &HostCore) -> io::Result<Contents> {
     write(&host.settings.data_dir, &contents).map(|()| contents)
 }
 
+/// True until the log of a copy has reached its vote floor. A new file would hide the copy from the next start.
+fn must_remain_a_copy(host: &HostCore) -> bool {
+    let durable = host.primary.state.get().replica.as_ref().map(|replica| replica.proved);
+    host.vote_floor.get().is_some_and(|floor| durable.unwrap_or_default() < *floor)
+}
+
 /// Persists the last changes during a graceful shutdown.
 pub(super) fn write_at_shutdown(host: &HostCore) {
-    if read(&host.settings.data_dir).written() != Some(Contents::of(host))
+    if !must_remain_a_copy(host)
+        && read(&host.settings.data_dir).written() != Some(Contents::of(host))
         && let Err(e) = persist(host)
     {
         tracing::warn!("failed to persist the peers file: {e}");
@@ -294,11 +331,11 @@ pub(super) async fn write_loop(host: Arc<HostCore>, mut written: Option<Contents
             Phase::Starting | Phase::Waiting(_) => continue,
         }
         let contents = Contents::of(&host);
-        let is_fenced = published.replica.as_ref().is_none_or(|replica| replica.held.is_some());
+        let is_fenced = published.replica.as_ref().is_none_or(|replica| replica.fenced.is_some());
         let due = clock::since(written_at) >= WRITE_EVERY && written.as_ref() != Some(&contents);
         let is_urgent =
             written.as_ref().is_none_or(|written| contents.differs_urgently_from(written));
-        if is_fenced || !due && !is_urgent {
+        if is_fenced || must_remain_a_copy(&host) || !due && !is_urgent {
             continue;
         }
         written_at = clock::instant();
@@ -332,6 +369,7 @@ mod tests {
             in_groups: vec![(7, record)],
             history: Some(history(&member(9, 0))),
             builds: [(of, ("0.1.0".to_owned(), 1020))].into(),
+            copied_groups: [7].into(),
         }
     }
 
@@ -339,22 +377,18 @@ mod tests {
         Hello { epoch, ..known_peer("n1", 1, cluster).hello }
     }
 
-    fn empty() -> PeersFile {
-        PeersFile { moved: true, contents: Contents::default() }
-    }
-
     #[test]
     fn file_round_trips_and_a_copy_keeps_only_records() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(read(dir.path()), empty(), "an older directory has none");
+        assert_eq!(read(dir.path()), PeersFile::default(), "an older directory has none");
         for port in [1, 2] {
             write(dir.path(), &sample(port)).expect("written");
-            assert_eq!(read(dir.path()), PeersFile { moved: false, contents: sample(port) });
+            assert_eq!(read(dir.path()), PeersFile { is_copy: false, contents: sample(port) });
         }
         let copy = tempfile::tempdir().expect("a directory");
         fs::copy(dir.path().join(FILE), copy.path().join(FILE)).expect("copied");
         let contents = Contents { addresses: Vec::new(), builds: Builds::new(), ..sample(2) };
-        assert_eq!(read(copy.path()), PeersFile { moved: true, contents });
+        assert_eq!(read(copy.path()), PeersFile { is_copy: true, contents });
     }
 
     /// ext4 reuses the inode numbers of a removed directory, so a restored file can get its old number.
@@ -371,7 +405,7 @@ mod tests {
         fs::remove_file(&path).expect("removed");
         fs::write(&path, "").expect("created");
         fs::write(&path, backup.replace(&original, &inode())).expect("restored");
-        assert!(read(dir.path()).moved);
+        assert!(read(dir.path()).is_copy);
     }
 
     #[test]
@@ -382,17 +416,24 @@ mod tests {
         let text = fs::read_to_string(&path).expect("read");
         let released = text.split_inclusive('\n').filter(|line| !line.starts_with("born="));
         fs::write(&path, released.collect::<String>()).expect("written");
-        assert_eq!(read(dir.path()), PeersFile { moved: false, contents: sample(1) });
+        assert_eq!(read(dir.path()), PeersFile { is_copy: false, contents: sample(1) });
+    }
+
+    #[test]
+    fn truncated_file_is_no_copy() {
+        let file = FileId { inode: 1234, born: Some(5678) };
+        let text = render(file, &sample(1));
+        assert!((0..text.len()).all(|end| !parse(file, &text[..end]).is_copy));
     }
 
     #[test]
     fn records_apply_only_to_their_cluster_and_epoch() {
-        for moved in [false, true] {
-            let found = PeersFile { moved, contents: sample(1) };
+        for is_copy in [false, true] {
+            let found = PeersFile { is_copy, contents: sample(1) };
             assert!(found.belongs_to(&member(9, 0)));
             assert!(!found.belongs_to(&member(8, 0)) && !found.belongs_to(&member(9, 1)));
-            let unnamed = PeersFile { moved, contents: Contents { history: None, ..sample(1) } };
-            assert_eq!(unnamed.belongs_to(&member(9, 0)), !moved, "as an earlier build wrote it");
+            let unnamed = PeersFile { is_copy, contents: Contents { history: None, ..sample(1) } };
+            assert_eq!(unnamed.belongs_to(&member(9, 0)), !is_copy, "as an earlier build wrote it");
         }
     }
 
@@ -400,9 +441,9 @@ mod tests {
     fn unreadable_file_does_not_prevent_startup() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join(FILE), [0xff, 0, 7]).expect("written");
-        assert_eq!(read(dir.path()), empty());
+        assert_eq!(read(dir.path()), PeersFile::default());
         fs::remove_file(dir.path().join(FILE)).expect("removed");
         fs::create_dir(dir.path().join(FILE)).expect("made");
-        assert_eq!(read(dir.path()), empty());
+        assert_eq!(read(dir.path()), PeersFile::default());
     }
 }

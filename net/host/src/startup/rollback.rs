@@ -2,8 +2,12 @@
 
 use super::{Directory, Event, Startup};
 use crate::clock;
-use crate::host_core::with_remedy;
-use holdfast_consensus::duty::rollback::RollbackCheck;
+use crate::copies::waiting_reason;
+use crate::handle::state::Phase;
+use crate::host_core::rollback_reason;
+use crate::log_limiter::LogLimiter;
+use crate::peer::reach;
+use holdfast_consensus::duty::rollback::{RollbackCheck, Wait};
 use std::time::Duration;
 
 impl Startup {
@@ -13,22 +17,40 @@ impl Startup {
         &self,
         directory: &mut D,
     ) -> Result<bool, D::Error> {
-        let (host, me, moved) = (&self.host, directory.identity().member, self.remembered.moved);
-        let election = 1000 * host.settings.timing.election_max_ms;
-        let check = RollbackCheck::start(clock::now(), me, &directory.recovered(), election, moved);
+        let host = &self.host;
+        let check = RollbackCheck::start(
+            clock::now(),
+            directory.identity().member,
+            &directory.recovered(),
+            1000 * host.settings.timing.election_max_ms,
+            self.remembered.is_copy,
+        );
         let Some(mut check) = check else { return Ok(true) };
-        while let Some(remaining) = check.remaining(clock::now()) {
-            match self.next_event(Duration::from_micros(remaining)).await {
-                Some(Event::Hello(hello)) => check.heard(hello.member),
+        let log_limiter = LogLimiter::default();
+        loop {
+            if let Some(why) = check.verdict(&host.peers.told()) {
+                let why = rollback_reason(&why);
+                tracing::error!("{why}");
+                directory.fence(&why)?;
+                break;
+            }
+            let within = match check.wait(clock::now()) {
+                None => break,
+                Some(Wait::AtMost(remaining)) => Duration::from_micros(remaining),
+                Some(Wait::Voters(names)) => {
+                    let missed = reach::unreachable_hint(&host.peers.missed());
+                    self.report(&log_limiter, waiting_reason(&names) + &missed, false);
+                    super::UPDATE_EVERY
+                }
+            };
+            match self.next_event(within).await {
+                Some(Event::Hello(hello)) => check.heard(&hello),
                 Some(Event::Stop) => return Ok(false),
                 Some(Event::Gone(_)) | None => {}
             }
         }
-        if let Some(why) = check.verdict(&host.peers.told()) {
-            let why = with_remedy(&why, &host.settings);
-            tracing::error!("{why}");
-            directory.fence(&why)?;
-        }
+        host.vote_floor.get_or_init(|| check.vote_floor());
+        host.primary.state.update(|published| published.phase = Phase::Starting);
         Ok(true)
     }
 }

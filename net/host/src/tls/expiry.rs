@@ -1,7 +1,7 @@
 //! Certificate expiry times and warnings.
 
 use super::{PemFiles, Plan};
-use holdfast_socket::tls::BadFile;
+use holdfast_socket::tls::{BadFile, format_duration};
 use rustls::pki_types::CertificateDer;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -43,16 +43,6 @@ impl Expiry {
                 format_duration(left)
             ),
         })
-    }
-}
-
-/// Formats a duration in days, or in a smaller unit if it is short.
-pub(super) fn format_duration(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} minutes", seconds / 60),
-        7200..172_800 => format!("{} hours", seconds / 3600),
-        _ => format!("{} days", seconds / DAY),
     }
 }
 

@@ -3,9 +3,11 @@
 //! The check assumes that peers trust the same CA file as this node. Time is an input, and nothing here does I/O.
 
 use super::verifier::Verifier;
-use super::{PemFiles, Plan, expiry};
+use super::{PemFiles, Plan};
 use crate::config::ClientCerts;
-use holdfast_socket::tls::{Anchors, BadFile, Side, cause, provider};
+use holdfast_socket::tls::{
+    Anchors, BadFile, Side, cause, explain_certificate, format_duration, provider,
+};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -132,11 +134,11 @@ fn defect(error: &Error, verifier: Side, plan: &Plan) -> Defect {
     let purpose = |name| format!("its extended key usage lacks {name}; reissue it with {name}");
     let (kind, text) = match why {
         Some(Bad::ExpiredContext { time, not_after }) => {
-            let ago = expiry::format_duration(time.as_secs().saturating_sub(not_after.as_secs()));
+            let ago = format_duration(time.as_secs().saturating_sub(not_after.as_secs()));
             (Kind::Expired, format!("it or an intermediate expired {ago} ago; renew it"))
         }
         Some(Bad::NotValidYetContext { time, not_before }) => {
-            let wait = expiry::format_duration(not_before.as_secs().saturating_sub(time.as_secs()));
+            let wait = format_duration(not_before.as_secs().saturating_sub(time.as_secs()));
             (Kind::NotYetValid, format!("it is not valid for another {wait}; check the clock"))
         }
         Some(Bad::UnknownIssuer | Bad::BadSignature) => (
@@ -149,10 +151,8 @@ fn defect(error: &Error, verifier: Side, plan: &Plan) -> Defect {
             Side::Dialler => (Kind::ServerPurpose, purpose("serverAuth")),
             Side::Listener => (Kind::ClientPurpose, purpose("clientAuth")),
         },
-        _ => {
-            let text = cause(error, verifier, &plan.files).unwrap_or_else(|| error.to_string());
-            (Kind::Other, text.replacen("its certificate", "it", 1))
-        }
+        Some(other) => (Kind::Other, format!("it {}", explain_certificate(other, verifier, &plan.files))),
+        None => (Kind::Other, cause(error, verifier, &plan.files).unwrap_or_else(|| error.to_string())),
     };
     let who = if plan.peers() { "peers" } else { "clients" };
     Defect { kind, text: format!("{who} will reject it: {text}") }

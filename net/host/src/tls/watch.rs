@@ -1,8 +1,9 @@
 //! Reloads the certificate files while the node runs.
 
-use super::{Security, expiry};
+use super::Security;
 use crate::clock;
 use crate::metrics::Metrics;
+use holdfast_socket::tls::format_duration;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -89,7 +90,7 @@ impl Security {
         mine.map_or_else(String::new, |mine| {
             format!(
                 "; this node's certificate expires in {}",
-                expiry::format_duration(mine.until.saturating_sub(now))
+                format_duration(mine.until.saturating_sub(now))
             )
         })
     }

@@ -13,7 +13,7 @@ use holdfast_client::tls::{Files, Tls};
 use holdfast_env as env;
 use holdfast_fsm::store::STORE_DIR;
 use holdfast_host::peer::is_loopback;
-use holdfast_log::{Disk, whole};
+use holdfast_log::{Disk, disk::atomic_file};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -77,8 +77,8 @@ impl LocalAccess {
     /// # Errors
     /// The file cannot be read or parsed.
     pub fn read(dir: &Path) -> io::Result<Self> {
-        let text =
-            whole::read(&env::open_disk(dir)?, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
+        let text = atomic_file::read(&env::open_disk(dir)?, FILE, BYTES_MAX)?
+            .ok_or(io::ErrorKind::NotFound)?;
         serde_json::from_slice(&text).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
     }
 

@@ -41,8 +41,8 @@ const POLICY_WAIT: Duration = Duration::from_secs(60);
 /// A cluster with this many entries and no policy was created by an older build.
 const NEW_CLUSTER_ENTRIES: u64 = 100;
 
-/// How the error starts for a caller from another host while the cluster has no users.
-pub const NO_ADMINISTRATOR: &str = "this cluster has no administrator yet";
+/// The detail that marks the rejection of a caller by a cluster that has no administrator yet.
+pub const NO_ADMINISTRATOR: &str = "no_administrator";
 
 /// By user id, the token that this node hands to repeated logins, and when it was issued in Unix milliseconds.
 pub type Logins = tokio::sync::Mutex<BTreeMap<String, (String, u64)>>;
@@ -289,10 +289,11 @@ impl Auth {
     pub(crate) fn no_administrator(&self) -> Error {
         let dir = self.access_file().dir().display().to_string();
         unauthenticated(format!(
-            "{NO_ADMINISTRATOR}, so it only serves callers on a member's own machine. On a \
+            "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
              member, run `holdfast user add NAME --admin --data-dir {dir}`. To give every caller full access \
               instead, run `holdfast cluster open --data-dir {dir}`"
         ))
+.with(NO_ADMINISTRATOR, true)
     }
 
     async fn user(

@@ -6,7 +6,7 @@ use crate::node::copy::{CLOSED, has_file};
 use crate::node::{Node, Partitions};
 use holdfast_env as env;
 use holdfast_fsm::records::{CopyStamp, Link};
-use holdfast_log::{Disk, whole};
+use holdfast_log::{Disk, disk::atomic_file};
 use holdfast_partitions::guard::{Claim, Keep};
 use holdfast_partitions::plane::{Cursor, Lease};
 use std::io;
@@ -70,7 +70,7 @@ impl LocalCopy {
         match has_file(&node.config().data_dir, lease.place(), IN_USE) {
             // An earlier process may have been killed before this sync.
             true => disk.sync_dir(""),
-            false => whole::replace(&disk, IN_USE, &[]),
+            false => atomic_file::replace(&disk, IN_USE, &[]),
         }
         .map_err(storage)?;
         let (node, partitions) = (Arc::clone(node), partitions.clone());

@@ -19,7 +19,6 @@ use crate::node::{Node, Partitions, Published};
 use crate::store;
 use holdfast_controller::moves::{abort, complete};
 use holdfast_env::{self as env, Interrupted};
-use holdfast_fsm::command::kind;
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_fsm::{Answer, View};
 use holdfast_host::clock;
@@ -185,7 +184,7 @@ impl<R: Records> Protocol<R> {
         }
     }
 
-    /// Step 3. Each cursor travels in the ticket of an empty batch, which older builds would reject.
+    /// Step 3. Each cursor travels in the ticket of an empty batch.
     async fn send_last(
         &self,
         copy: &Arc<LocalCopy>,
@@ -193,12 +192,9 @@ impl<R: Records> Protocol<R> {
         destination: &CopyStamp,
     ) -> Result<u64, Error> {
         let length = self.send_rest(copy, batch, destination).await?;
-        if self.node.levels().iter().any(|it| it.name == batch.to && it.newest() >= kind::REASSIGN)
-        {
-            for (link, next) in copy.cursors().await? {
-                let cursor = format!("/{}:{}:{next}", link.child.name, link.stamp.incarnation);
-                self.send(batch, destination, &cursor).await?;
-            }
+        for (link, next) in copy.cursors().await? {
+            let cursor = format!("/{}:{}:{next}", link.child.name, link.stamp.incarnation);
+            self.send(batch, destination, &cursor).await?;
         }
         Ok(length)
     }

@@ -28,25 +28,18 @@ pub struct Checked {
     /// Complete except for listen addresses that were given as host names.
     config: Config,
     given: Settings,
-    #[doc(hidden)]
     pub tables: Tables,
     /// This node's certificates, if it has any.
-    #[doc(hidden)]
     pub security: Option<Arc<Security>>,
     /// Where the HTTP API is to listen.
-    #[doc(hidden)]
     pub http: HostPort,
     /// Where the peer listener is to listen.
-    #[doc(hidden)]
     pub peer: HostPort,
     /// The newest entry type that the node uses.
-    #[doc(hidden)]
     pub newest_type: u16,
     /// How far it may fall behind and stay ready.
-    #[doc(hidden)]
     pub lag: Lag,
     /// The notes to log at startup.
-    #[doc(hidden)]
     pub notes: Vec<Note>,
 }
 
@@ -69,7 +62,7 @@ impl Settings {
         let security = Security::of(&tables.tls)?;
         let (traces, remotes) = (traces::check(&tables.traces)?, tables.remotes.checked()?);
         let tables = Tables { traces, remotes, ..tables };
-        let (newest_type, lag) = (tables.upgrade.newest_type()?, tables.ready.lag()?);
+        let lag = tables.ready.lag()?;
         tables.memory.check().and(tables.disk.check())?;
         let given = self.clone();
         let name = self.name.ok_or_else(|| wrong("name", "is missing; name this node"))?;
@@ -79,6 +72,7 @@ impl Settings {
             .ok_or_else(|| wrong("data_dir", "is missing; set it to this node's data directory"))?;
         let mut members = self.initial_members.unwrap_or_default();
         let (addresses, mut notes) = check_members(&mut members)?;
+        let newest_type = tables.upgrade.newest_type(&mut notes)?;
         let state = self.cluster_state.unwrap_or_default();
         let is_listed = members.is_empty() || members.iter().any(|member| member.name == name);
         // A joining node need not be listed. It dials the members and advertises its own address.

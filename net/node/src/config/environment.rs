@@ -19,23 +19,17 @@ const FOR_CLIENTS: [&str; 4] = ["ca", "cert", "endpoint", "key"];
 
 /// The settings from the environment.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Environment {
-    #[doc(hidden)]
     pub settings: Settings,
-    #[doc(hidden)]
     pub tables: Tables,
     /// The configuration file.
-    #[doc(hidden)]
     pub file: Option<PathBuf>,
     /// Notes about unknown or oddly written variables.
-    #[doc(hidden)]
     pub notes: Vec<Note>,
 }
 
 impl Environment {
     /// Returns the settings in the form of a configuration file.
-    #[doc(hidden)]
     pub fn said(&self) -> File {
         File { settings: self.settings.clone(), tables: self.tables.clone() }
     }
@@ -44,7 +38,6 @@ impl Environment {
     ///
     /// # Errors
     /// The first variable with an invalid value.
-    #[doc(hidden)]
     pub fn read() -> Result<Self, ConfigError> {
         Self::of(holdfast_env::process::vars_os())
     }

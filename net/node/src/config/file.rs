@@ -18,10 +18,8 @@ const QUOTE_MAX: usize = 100;
 #[doc(hidden)]
 pub struct File {
     #[serde(flatten)]
-    #[doc(hidden)]
     pub settings: Settings,
     #[serde(flatten)]
-    #[doc(hidden)]
     pub tables: Tables,
 }
 
@@ -30,7 +28,6 @@ impl File {
     ///
     /// # Errors
     /// [`ConfigError`] naming the file, the line and the key.
-    #[doc(hidden)]
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let text = read_text(path).map_err(|why| wrong("--config", why))?;
         let mut file: Self = toml::from_str(&text).map_err(|e| {

@@ -68,7 +68,7 @@ pub struct Settings {
     /// Size of a log segment in bytes, a multiple of 4096 from 65536 to 1073741824 [default: 16777216]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SEGMENT_BYTES"))]
     pub segment_bytes: Option<u64>,
-    /// Rate of background verification of sealed log segments in MiB/s, up to 1024; 0 turns it off
+    /// Rate of background verification of the log and the stores in MiB/s, up to 1024; 0 turns it off
     /// [default: 4]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_SCRUB_MIB_PER_S"))]
     pub scrub_mib_per_s: Option<u64>,

@@ -6,12 +6,12 @@
 //! `tables!`.
 
 use super::limits::at_least;
-use super::{ConfigError, DiskTable, MemoryTable, TlsTable, duration, path, wrong};
+use super::{ConfigError, DiskTable, MemoryTable, Note, TlsTable, duration, path, wrong};
 use crate::seal::Keys;
 pub use crate::traces::TracesTable;
 use holdfast_consensus::replica::Lag;
 use holdfast_fsm::command::kind;
-use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
+use holdfast_fsm::levels::TYPE_OF_OLDEST_PEER;
 use serde::de::{Error, MapAccess};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -149,8 +149,8 @@ impl ReadyTable {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct UpgradeTable {
-    /// Act as a build that knows entry types only up to this one (at least 1012), so that no member writes a newer
-    /// one. The node does not start if its store already has a newer one [default: this build's newest]
+    /// Act as a build that knows entry types only up to this one, so that no member writes a newer one. Less than
+    /// 1027 counts as 1027. The node does not start if its store already has a newer one [default: this build's newest]
     #[cfg_attr(
         feature = "clap",
         arg(
@@ -170,20 +170,19 @@ impl UpgradeTable {
     }
 
     /// The newest entry type that is used and applied.
-    pub(super) fn newest_type(&self) -> Result<u16, ConfigError> {
-        let newest = match self.entry_types.unwrap_or(kind::NEWEST) {
-            // Transactions can create keys with a TTL, and deleting those needs the next type.
-            kind::TRANSACTION => kind::EXPIRE,
-            newest => newest,
-        };
-        if (TYPE_OF_FIRST_RELEASE..=kind::NEWEST).contains(&newest) {
-            return Ok(newest);
+    pub(super) fn newest_type(&self, notes: &mut Vec<Note>) -> Result<u16, ConfigError> {
+        const KEY: &str = "upgrade.entry_types";
+        let wanted = self.entry_types.unwrap_or(kind::NEWEST);
+        if wanted > kind::NEWEST {
+            let problem = format!("{wanted} exceeds {}, the newest of this build", kind::NEWEST);
+            return Err(wrong(KEY, problem));
         }
-        let problem = format!(
-            "{newest} is not from {TYPE_OF_FIRST_RELEASE}, the newest of the first release, to {}, that of this build",
-            kind::NEWEST
-        );
-        Err(wrong("upgrade.entry_types", problem))
+        if wanted < TYPE_OF_OLDEST_PEER {
+            notes.push(Note::warning(format!(
+                "{KEY} is {wanted}, but this build uses all types up to {TYPE_OF_OLDEST_PEER}; remove the setting"
+            )));
+        }
+        Ok(wanted.max(TYPE_OF_OLDEST_PEER))
     }
 }
 

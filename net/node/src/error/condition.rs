@@ -25,7 +25,8 @@ pub(crate) enum Effect<'a> {
 #[derive(Copy, Clone)]
 pub(crate) enum Condition<'a> {
     Starting,
-    Empty(&'a str),
+    /// It is empty, or its directory is a copy.
+    Waiting(&'a str),
     Fenced(&'a str),
     /// A rival cluster takes precedence.
     Displaced(&'a str),
@@ -50,13 +51,13 @@ impl<'a> Condition<'a> {
     pub(crate) fn of(published: &'a Published) -> Self {
         let replica = match (&published.phase, &published.replica) {
             (Phase::Starting, _) | (Phase::Running, None) => return Self::Starting,
-            (Phase::Waiting(why), _) => return Self::Empty(why),
+            (Phase::Waiting(why), _) => return Self::Waiting(why),
             (Phase::Stopping, _) => return Self::Stopping,
             (Phase::Stopped(why), _) => return Self::Stopped(why),
             (Phase::Running, Some(replica)) => replica,
         };
         match replica {
-            ReplicaStatus { held: Some(why), .. } => Self::Fenced(why),
+            ReplicaStatus { fenced: Some(why), .. } => Self::Fenced(why),
             ReplicaStatus { no_space: Some(_), .. } => Self::Full(published),
             ReplicaStatus { leader: None, .. } => Self::CutOff,
             ReplicaStatus { role: RoleKind::Leader, .. } => Self::Leading(replica),
@@ -70,7 +71,9 @@ impl<'a> Condition<'a> {
         let elsewhere = |why: &str| format!("{why}; ask another node");
         let why = match self {
             Self::Starting => elsewhere("this node is opening its files"),
-            Self::Empty(why) => elsewhere(&format!("this node belongs to no cluster ({why})")),
+            Self::Waiting(why) => {
+                elsewhere(&format!("this node takes no part in a cluster yet ({why})"))
+            }
             Self::Fenced(why) => elsewhere(&format!("this member is fenced: {why}")),
             Self::Displaced(why) => why.to_owned(),
             Self::Stopping => elsewhere("the node is stopping"),

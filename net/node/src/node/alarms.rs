@@ -56,7 +56,7 @@ impl Node {
     /// The same survey finds an invalid record of goals.
     pub async fn stranded_alarms(self: &Arc<Self>) -> Vec<Alarm> {
         let members = self.peers().me().membership.names;
-        let peers = self.peers().acquaintances();
+        let peers = self.peers().known_peers();
         let connected = peers.values().filter(|peer| peer.connections > 0);
         let present =
             Vec::from_iter(connected.map(|peer| &peer.hello.name).chain(members.values()));

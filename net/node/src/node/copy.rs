@@ -3,7 +3,7 @@
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_fsm::{ReadError, View};
-use holdfast_log::{Disk, RealDisk, whole};
+use holdfast_log::{Disk, RealDisk, disk::atomic_file};
 pub(crate) use holdfast_partitions::plane::CLOSED_FILE as CLOSED;
 use holdfast_partitions::plane::{
     CopyHistory, PartitionStorage, Place, PlaneError, Sighting, Stage,
@@ -127,7 +127,7 @@ pub(crate) fn closed_length(data_dir: &Path, place: &Place) -> Option<u64> {
 /// Returns the record count with which the copy in this directory was closed, if it was.
 pub(crate) fn recorded_length(directory: &Path) -> Option<u64> {
     let disk = env::open_disk(directory).ok()?;
-    let text = whole::read(&disk, CLOSED, CLOSED_MAX).ok()??;
+    let text = atomic_file::read(&disk, CLOSED, CLOSED_MAX).ok()??;
     str::from_utf8(&text).ok()?.trim().parse().ok()
 }
 

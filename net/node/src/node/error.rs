@@ -1,11 +1,11 @@
 //! Why a node fails to start or stops.
 
-use holdfast_consensus::fault::{LogFault, StopReason};
-use holdfast_fsm::plane::PlaneError;
-use holdfast_fsm::start::StartError;
+use holdfast_consensus::fault::{HasRemedy, LogFault, Problem, Remedy, StopReason};
+use holdfast_fsm::StartError;
 use holdfast_fsm::startup::Refusal;
 use holdfast_host::HostError;
 use holdfast_log::HomeError;
+use holdfast_partitions::plane::PlaneError;
 use std::io;
 use thiserror::Error;
 
@@ -54,6 +54,19 @@ pub enum NodeError {
     Panicked,
 }
 
+impl HasRemedy for NodeError {
+    fn remedy(&self) -> Option<Remedy> {
+        match self {
+            Self::Home { error, .. } | Self::Forming(error) => error.remedy(),
+            Self::Start(error) => error.remedy(),
+            Self::Plane(error) => error.remedy(),
+            Self::Stopped(reason) => reason.remedy(),
+            Self::Log(fault) => fault.remedy(),
+            Self::Disk { .. } | Self::Random(_) | Self::Thread(_) | Self::Panicked => None,
+        }
+    }
+}
+
 impl From<Refusal> for NodeError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
@@ -61,7 +74,7 @@ impl From<Refusal> for NodeError {
             Refusal::Store(why) => Self::Start(why),
             Refusal::Replica(why) => Self::Stopped(why),
             // A startup error that a later version adds.
-            other => Self::Stopped(StopReason::NeedsOperator(other.to_string())),
+            other => Self::Stopped(StopReason::NeedsOperator(Problem::of(&other))),
         }
     }
 }
@@ -76,7 +89,7 @@ impl From<HostError> for NodeError {
             HostError::Random(why) => Self::Random(why),
             HostError::Thread(why) => Self::Thread(why),
             HostError::Panicked => Self::Panicked,
-            other => Self::Stopped(StopReason::NeedsOperator(other.to_string())),
+            other => Self::Stopped(StopReason::NeedsOperator(Problem::of(&other))),
         }
     }
 }

@@ -53,13 +53,10 @@ pub enum Change {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Page {
-    #[doc(hidden)]
     pub from: Index,
     /// The last of the entries.
-    #[doc(hidden)]
     pub through: Index,
     /// In the order of the log; entries that changed nothing are left out.
-    #[doc(hidden)]
     pub changes: Vec<(Index, Vec<Change>)>,
 }
 
@@ -140,19 +137,16 @@ impl History {
     }
 
     /// The index of the last applied entry.
-    #[doc(hidden)]
     pub fn applied(&self) -> Index {
         self.state.get().replica.as_ref().map_or(Index(0), |status| status.applied.last.index)
     }
 
     /// The index of the last entry that [`History::page`] can return.
-    #[doc(hidden)]
     pub fn readable(&self) -> Index {
         self.state.get().replica.as_ref().map_or(Index(0), committed_in_log)
     }
 
     /// A page of committed changes that includes the entry `from`. It may start earlier.
-    #[doc(hidden)]
     pub async fn page(self: &Arc<Self>, from: Index) -> Result<Arc<Page>, Missing> {
         let read = async {
             let (me, to) = (Arc::clone(self), self.readable());
@@ -228,7 +222,6 @@ impl History {
     }
 
     /// Subscribes to [`History::readable`]. The channel closes when the node stops.
-    #[doc(hidden)]
     pub fn follow(self: &Arc<Self>) -> watch::Receiver<Index> {
         self.subscribe(|channels| channels.readable.subscribe())
     }

@@ -9,9 +9,10 @@ use super::Node;
 use holdfast_consensus::capabilities::OlderMember;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_fsm::command::kind;
-pub(crate) use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_fsm::levels::{may_use, to_be_known};
 use holdfast_host::clock;
+use holdfast_host::internal::MemberBuild;
+use holdfast_host::peer::release;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
@@ -24,6 +25,8 @@ const WARN_EVERY: Micros = 60_000_000;
 pub(crate) struct Levels {
     /// The newest one that this node uses and applies: that of its build, unless it acts as an older one.
     pub(crate) newest: u16,
+    /// The newest one of a member whose build is unknown.
+    assumed: u16,
     /// The newest type whose first use was logged.
     logged: AtomicU16,
     /// When the last warning about an older member was logged, or zero.
@@ -31,9 +34,17 @@ pub(crate) struct Levels {
 }
 
 impl Levels {
-    pub(crate) fn new(newest: u16) -> Self {
+    pub(crate) fn new(newest: u16, assumed: u16) -> Self {
         let newest = newest.min(kind::NEWEST);
-        Self { newest, logged: AtomicU16::new(TYPE_OF_FIRST_RELEASE), warned_at: AtomicU64::new(0) }
+        Self { newest, assumed, logged: AtomicU16::new(assumed), warned_at: AtomicU64::new(0) }
+    }
+
+    /// A member that was last seen with a release before the oldest peer can return only after an upgrade. What it has
+    /// announced then no longer counts.
+    fn of(&self, MemberBuild { member, name, runs }: MemberBuild) -> Level {
+        let announced = runs.as_ref().filter(|(build, _)| release::is_accepted(build));
+        let newest = announced.map_or(self.assumed, |(_, newest)| *newest);
+        Level { member, name, runs, newest }
     }
 
     /// True if this node has not proposed this type or a newer one before.
@@ -50,22 +61,16 @@ impl Levels {
 
 /// A member's build and supported entry types.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Level {
     member: MemberId,
-    #[doc(hidden)]
     pub name: String,
     /// Its build and the newest entry type that it knows; `None` if this node has never connected to it.
-    #[doc(hidden)]
     pub runs: Option<(String, u16)>,
+    /// The newest entry type that may be sent to it.
+    newest: u16,
 }
 
 impl Level {
-    /// A member with an unknown build is assumed to run the first release.
-    pub(crate) fn newest(&self) -> u16 {
-        self.runs.as_ref().map_or(TYPE_OF_FIRST_RELEASE, |(_, newest)| *newest)
-    }
-
     fn describe(&self) -> String {
         match &self.runs {
             Some((build, newest)) => {
@@ -78,10 +83,8 @@ impl Level {
 
 /// Which entry types the cluster uses, and which it could use.
 #[derive(Serialize, JsonSchema)]
-#[doc(hidden)]
 pub struct EntryTypes {
     /// The members whose builds are older than the newest one.
-    #[doc(hidden)]
     pub held_back_by: Vec<String>,
     /// The newest type that every member supports.
     known_to_all: Option<u16>,
@@ -93,7 +96,6 @@ pub struct EntryTypes {
 
 /// Member details. `build` and `newest_type` are null if this node has never connected to it.
 #[derive(Serialize, JsonSchema)]
-#[doc(hidden)]
 pub struct Build {
     build: Option<String>,
     /// The newest entry type that it supports.
@@ -102,7 +104,6 @@ pub struct Build {
 
 impl Build {
     /// `member` is an id, because two members have the same name during a replacement.
-    #[doc(hidden)]
     pub fn of(levels: &[Level], member: &str) -> Self {
         let level = levels.iter().find(|level| level.member.to_string() == member);
         let (build, newest_type) = level.and_then(|level| level.runs.clone()).unzip();
@@ -115,18 +116,12 @@ impl Node {
     /// removal is not committed.
     #[doc(hidden)]
     pub fn levels(&self) -> Vec<Level> {
-        let builds = self.host.member_builds().into_iter();
-        builds.map(|it| Level { member: it.member, name: it.name, runs: it.runs }).collect()
+        self.host.member_builds().into_iter().map(|it| self.levels.of(it)).collect()
     }
 
     /// The newest entry type that the store has applied.
     fn used_type(&self) -> u16 {
         self.view().and_then(|view| view.newest_type().ok()).unwrap_or(0)
-    }
-
-    /// The newest entry type that every member is known to support.
-    pub(crate) fn supported_type(&self) -> u16 {
-        self.levels().iter().map(Level::newest).min().unwrap_or(TYPE_OF_FIRST_RELEASE)
     }
 
     /// Whether every member can apply this command: one that cannot would stop at its entry.
@@ -136,9 +131,8 @@ impl Node {
     pub fn may_propose(&self, command: &[u8]) -> Result<(), OlderMember> {
         let Some(kind) = to_be_known(command, || self.used_type()) else { return Ok(()) };
         let levels = self.levels();
-        let members: Vec<_> =
-            levels.iter().map(|it| (it.name.as_str(), Some(it.newest()))).collect();
-        let allowed = may_use(kind, &self.config.name, &members);
+        let members: Vec<_> = levels.iter().map(|it| (it.name.as_str(), Some(it.newest))).collect();
+        let allowed = may_use(kind, &self.config.name, &members, self.levels.assumed);
         self.metrics().unsupported.fetch_add(u64::from(allowed.is_err()), Ordering::Relaxed);
         match &allowed {
             Ok(()) if self.levels.is_first(kind) => tracing::info!(
@@ -159,11 +153,11 @@ impl Node {
     #[doc(hidden)]
     pub fn entry_types(&self) -> EntryTypes {
         let levels = self.levels();
-        let newest = levels.iter().map(Level::newest).max().unwrap_or(self.levels.newest);
-        let older = levels.iter().filter(|level| level.newest() < newest);
+        let newest = levels.iter().map(|level| level.newest).max().unwrap_or(self.levels.newest);
+        let older = levels.iter().filter(|level| level.newest < newest);
         EntryTypes {
             used: self.used_type(),
-            known_to_all: levels.iter().map(Level::newest).min(),
+            known_to_all: levels.iter().map(|level| level.newest).min(),
             newest,
             held_back_by: older.map(|level| level.name.clone()).collect::<Vec<_>>(),
         }
@@ -173,20 +167,29 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_fsm::levels::TYPE_OF_OLDEST_PEER;
 
     #[test]
     fn first_use_is_logged_once_and_warnings_are_limited() {
-        let levels = Levels::new(kind::NEWEST);
-        assert!(levels.is_first(kind::ONCE) && !levels.is_first(kind::ONCE));
+        let levels = Levels::new(kind::NEWEST, TYPE_OF_OLDEST_PEER);
+        let next = kind::NEWEST + 1;
+        assert!(!levels.is_first(TYPE_OF_OLDEST_PEER));
+        assert!(levels.is_first(next) && !levels.is_first(next));
         assert!(levels.may_warn(5));
         assert!(!levels.may_warn(WARN_EVERY));
         assert!(levels.may_warn(WARN_EVERY + 5) && !levels.may_warn(WARN_EVERY + 6));
     }
 
     #[test]
-    fn unknown_build_counts_as_the_first_release() {
-        let unknown = Level { member: MemberId(2), name: "n2".to_owned(), runs: None };
-        assert_eq!(unknown.newest(), TYPE_OF_FIRST_RELEASE);
-        assert!(unknown.describe().starts_with("n2 (version unknown"));
+    fn an_announcement_counts_only_if_that_build_can_still_connect() {
+        let level = |runs: Option<(&str, u16)>| {
+            let runs = runs.map(|(build, newest)| (build.to_owned(), newest));
+            let member = MemberBuild { member: MemberId(2), name: "n2".to_owned(), runs };
+            Levels::new(kind::NEWEST, TYPE_OF_OLDEST_PEER).of(member)
+        };
+        assert_eq!(level(None).newest, TYPE_OF_OLDEST_PEER);
+        assert!(level(None).describe().starts_with("n2 (version unknown"));
+        assert_eq!(level(Some(("0.1.3", 1025))).newest, TYPE_OF_OLDEST_PEER);
+        assert_eq!(level(Some(("0.1.6", 1025))).newest, 1025);
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn observe(node: &Node, replica: &ReplicaStatus) -> Observation {
         Peer::new(hello, connections, me.cluster, keeps_up)
     };
     let accepted = peers.seen().into_values().map(|it| peer(it.hello, it.connections));
-    let introduced = peers.acquaintances().into_values().map(|it| peer(it.hello, it.connections));
+    let introduced = peers.known_peers().into_values().map(|it| peer(it.hello, it.connections));
     Observation {
         now: clock::now(),
         wall_ms: clock::wall_millis(),
@@ -49,9 +49,8 @@ pub(crate) fn observe(node: &Node, replica: &ReplicaStatus) -> Observation {
         is_leader: replica.role == RoleKind::Leader,
         leader_since: None,
         is_ready: replica.not_ready.is_none(),
-        is_fenced: replica.held.is_some(),
+        is_fenced: replica.fenced.is_some(),
         applied: replica.applied.last,
-        supported_type: node.supported_type(),
         membership: replica.membership.clone(),
         progress: replica.peers.clone(),
         accepted: accepted.collect(),

@@ -4,7 +4,7 @@ use super::copy::{CLOSED, ReadAt, has_file, record, wanted};
 use super::worker::NodeReconciler;
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
-use holdfast_log::{RealDisk, whole};
+use holdfast_log::{RealDisk, disk::atomic_file};
 use holdfast_partitions::guard::{Claim, Keep, Permit};
 use holdfast_partitions::plane::{PartitionStorage, Place, PlaneError};
 use std::io;
@@ -68,7 +68,7 @@ impl Partitions {
     pub fn close(&self, copy: &CopyStamp, records: u64) -> io::Result<()> {
         // The write must be atomic. A truncated count could permit deleting a copy with more
         // records.
-        whole::replace(
+        atomic_file::replace(
             &env::open_disk(&self.directory(copy))?,
             CLOSED,
             records.to_string().as_bytes(),

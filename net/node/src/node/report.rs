@@ -1,7 +1,7 @@
 //! The partition reconciler's latest results, for status and metrics.
 
-use holdfast_fsm::guard::Keep;
 use holdfast_fsm::records::Stamp;
+use holdfast_partitions::guard::Keep;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,11 +2,11 @@
 
 use super::{RealLog, RealStore};
 use holdfast_consensus::Index;
-use holdfast_consensus::fault::{REPLACEMENT, StopReason};
+use holdfast_consensus::fault::{Problem, StopReason, StoreFault};
 use holdfast_consensus::replica::SnapshotPolicy;
 use holdfast_consensus::traits::LogStore;
 use holdfast_env::{self as env, Lane};
-use holdfast_fsm::start::Plan;
+use holdfast_fsm::Plan;
 use holdfast_fsm::{Compaction, Notice, Writeback, contradicted};
 use holdfast_host::clock;
 use holdfast_host::internal::{FrontEnd, LogLimiter};
@@ -92,16 +92,18 @@ fn notices(group: u64, metrics: &Arc<Metrics>) -> impl Fn(Index, Notice) + Send 
 
 /// Logs how the store starts.
 pub(crate) fn report_plan(plan: &Plan) {
-    let text = FrontEnd::Executable.translate(&plan_text(plan));
+    let text = plan_text(plan);
     match plan {
         Plan::Fresh | Plan::Replay { .. } | Plan::Install { .. } => tracing::info!("{text}"),
-        Plan::Look { .. } | Plan::SetAside { .. } | Plan::Refuse(_) => tracing::error!("{text}"),
+        Plan::Look { .. } | Plan::SetAside { .. } | Plan::Keep { .. } | Plan::Refuse(_) => {
+            tracing::error!("{text}")
+        }
     }
 }
 
 /// Raises the alarm if a start has found the store or a snapshot corrupt.
 pub(crate) fn report_corruption(plan: &Plan, log: &RealLog, metrics: &Metrics) {
-    if matches!(plan, Plan::SetAside { .. }) {
+    if matches!(plan, Plan::SetAside { .. } | Plan::Keep { fault: StoreFault::Untrusted(_) }) {
         metrics.found_corrupt("the store");
     }
     let skipped = log.snapshots().skipped();
@@ -120,12 +122,16 @@ pub fn plan_text(plan: &Plan) -> String {
         Plan::Install { snapshot } => {
             format!("the store is restored from the snapshot through {snapshot}")
         }
-        Plan::Look { held } => format!(
-            "this member is fenced: {held}. It neither votes nor acknowledges, \
-             does not modify its log or store, and serves its readable entries to peers"
+        Plan::Look { fenced } => format!(
+            "this member is fenced: {}. It neither votes nor acknowledges, \
+             does not modify its log or store, and serves its readable entries to peers",
+            FrontEnd::Executable.explain(&Problem::of_fence(fenced))
         ),
         Plan::SetAside { why } => format!("the store is set aside and rebuilt: {why}"),
-        Plan::Refuse(why) => why.to_string(),
+        Plan::Keep { fault } => format!(
+            "the store stays in place, and is verified again until it passes or has been rebuilt: {fault}"
+        ),
+        Plan::Refuse(why) => FrontEnd::Executable.explain(why),
     }
 }
 
@@ -137,5 +143,5 @@ pub(crate) fn diverged(disk: &RealDisk, evidence: &str) -> StopReason {
             "Its store could not be marked for a rebuild, so the next start will use it again: {e}"
         ),
     };
-    StopReason::NeedsOperator(format!("{evidence}. {then}. {REPLACEMENT}"))
+    StopReason::NeedsOperator(Problem::or_replace(format!("{evidence}. {then}")))
 }

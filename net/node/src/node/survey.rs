@@ -7,7 +7,7 @@ use holdfast_controller::records::InvalidGoals;
 use holdfast_env as env;
 use holdfast_fsm::records::{Owner, VolumeId};
 use holdfast_host::clock;
-use holdfast_log::whole;
+use holdfast_log::disk::atomic_file;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -69,7 +69,7 @@ impl Node {
 
     fn read_survey(&self) -> Result<Survey, Box<dyn Error>> {
         let Some(view) = self.view() else { return Ok(Survey::default()) };
-        let text = whole::read(&env::open_disk(&self.config.data_dir)?, EXPORTED, 1 << 10)?;
+        let text = atomic_file::read(&env::open_disk(&self.config.data_dir)?, EXPORTED, 1 << 10)?;
         let text = String::from_utf8_lossy(text.as_deref().unwrap_or_default());
         let time = text.strip_prefix(&self.peers().me().cluster.to_string());
         let exported_at = time.and_then(|it| it.trim().parse().ok()).unwrap_or(0);
@@ -82,7 +82,7 @@ impl Node {
 
     /// The number of partitions on volumes that no connected voter has, by node name.
     pub fn stranded(&self, survey: &Survey) -> BTreeMap<String, u64> {
-        let (me, peers) = (self.peers().me(), self.peers().acquaintances());
+        let (me, peers) = (self.peers().me(), self.peers().known_peers());
         let connected = peers.values().filter(|it| it.connections > 0).map(|it| &it.hello);
         let voters = connected.chain([&me]).filter(|it| me.membership.is_voter(it.member));
         let live = Vec::from_iter(
@@ -102,7 +102,7 @@ impl Node {
             (self.config.data_dir.clone(), Arc::clone(&self.unlocked).read_owned().await);
         let write = move || match *unlocked {
             true => Ok(()),
-            false => whole::replace(&env::open_disk(&dir)?, EXPORTED, text.as_bytes()),
+            false => atomic_file::replace(&env::open_disk(&dir)?, EXPORTED, text.as_bytes()),
         };
         let why = match env::timeout(TIMEOUT, env::blocking(write)).await {
             Ok(Ok(Ok(()))) => return,

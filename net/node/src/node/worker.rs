@@ -176,7 +176,7 @@ impl Host for NodeHost {
             contact: replica.and_then(|replica| replica.contact),
             stopped: matches!(published.phase, Phase::Stopped(_)),
             shutting_down: published.phase == Phase::Stopping || self.stopping(),
-            held: replica.is_some_and(|replica| replica.held.is_some()),
+            held: replica.is_some_and(|replica| replica.fenced.is_some()),
             dispute: self.node.dispute().is_some(),
         }
     }
@@ -480,7 +480,7 @@ impl Passes {
         let (due, unrecorded) = self.record(&rows, at);
         // A directory gets its history before it exists.
         let creates = if unrecorded.failed.is_some() { 0 } else { creates };
-        let mut result = self.reconciler.provide_from(due, creates, &origin_of)?;
+        let mut result = self.reconciler.provide(due, creates, &origin_of)?;
         result.pending += unrecorded.pending;
         result.lost.extend(unrecorded.lost);
         let forgotten = self.reconciler.plane().forget_histories(rows.keys());

@@ -120,7 +120,7 @@ fn readable(stamp: Result<CopyStamp, Keep>) -> Result<Option<CopyStamp>, Error> 
 /// Asks every member for its [`holdings`].
 pub async fn take(node: &Arc<Node>, partition: Option<&str>) -> Result<Census, Error> {
     let me = &node.peers().me();
-    let peers = &node.peers().acquaintances();
+    let peers = &node.peers().known_peers();
     let path = &format!(
         "/v1/repair/copies{}",
         partition.map(|name| format!("?partition={name}")).unwrap_or_default()
@@ -174,8 +174,6 @@ pub async fn take(node: &Arc<Node>, partition: Option<&str>) -> Result<Census, E
 enum Silence {
     #[error("it is not connected")]
     Disconnected,
-    #[error("it runs an older build")]
-    OlderBuild,
     #[error("{0}")]
     Failed(String),
 }
@@ -185,13 +183,9 @@ async fn ask(node: &Node, peer: &KnownPeer, path: &str) -> Result<(Owner, Holdin
     let response =
         node.http.once_as(credential, &peer.hello.http, Method::GET, path, TIMEOUT).await;
     let response = response.map_err(|why| Silence::Failed(why.to_string()))?;
-    match response.status {
-        StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Err(Silence::OlderBuild),
-        status => {
-            let why = response.json()["error"].as_str().map(str::to_owned);
-            return Err(Silence::Failed(why.unwrap_or_else(|| status.to_string())));
-        }
+    if response.status != StatusCode::OK {
+        let why = response.json()["error"].as_str().map(str::to_owned);
+        return Err(Silence::Failed(why.unwrap_or_else(|| response.status.to_string())));
     }
     let holdings = serde_json::from_slice::<Holdings>(&response.body);
     let holdings = holdings.map_err(|why| Silence::Failed(why.to_string()))?;

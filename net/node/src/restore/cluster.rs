@@ -88,7 +88,7 @@ fn check_owner(disk: &RealDisk, occupant: Occupant, name: &str) -> Result<(), Re
             "{} belongs to {owner} and not to {name}, so nothing was changed. To rename the node, first run \
              `holdfast recover DIR --set-aside`",
             disk.root().display(),
-        ))),
+        ).into())),
         None => Ok(()),
     }
 }
@@ -96,12 +96,13 @@ fn check_owner(disk: &RealDisk, occupant: Occupant, name: &str) -> Result<(), Re
 /// Returns the first member.
 fn check_members<'a>(name: &str, members: &'a [String]) -> Result<&'a String, RestoreError> {
     for member in members {
-        check_name("members", member).map_err(|why| RestoreError::Rejected(why.to_string()))?;
+        check_name("members", member)
+            .map_err(|why| RestoreError::Rejected(why.to_string().into()))?;
     }
     members.first().filter(|_| members.iter().any(|member| member == name)).ok_or_else(|| {
         RestoreError::Rejected(format!(
             "{name} is not among the members to restore ({}); give every node the same list with --members",
             members.join(", ")
-        ))
+        ).into())
     })
 }

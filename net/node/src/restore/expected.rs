@@ -4,7 +4,7 @@ use holdfast_consensus::bootstrap::AwaitedRestore;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_fsm::backup::Contents;
 use holdfast_log::layout::EXPECTED_MEMBERS;
-use holdfast_log::{Disk, RealDisk, whole};
+use holdfast_log::{Disk, RealDisk, disk::atomic_file};
 use serde::{Deserialize, Serialize};
 use std::io;
 
@@ -49,7 +49,7 @@ impl Expected {
     }
 
     pub(crate) fn read(disk: &RealDisk) -> io::Result<Option<Self>> {
-        let text = whole::read(disk, EXPECTED_MEMBERS, BYTES_MAX)?;
+        let text = atomic_file::read(disk, EXPECTED_MEMBERS, BYTES_MAX)?;
         Ok(text.as_deref().map(serde_json::from_slice).transpose()?)
     }
 

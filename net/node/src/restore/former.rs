@@ -8,7 +8,7 @@ use holdfast_env as env;
 use holdfast_host::restore::files::last_member_set_aside;
 use holdfast_log::disk::tree::remove_file;
 use holdfast_log::layout::FORMER_MEMBERS;
-use holdfast_log::{Disk, RealDisk, inspect, whole};
+use holdfast_log::{Disk, RealDisk, disk::atomic_file, inspect};
 use std::collections::BTreeSet;
 use std::io;
 
@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// Returns no names if there is no file.
 pub(crate) fn read(disk: &RealDisk) -> io::Result<BTreeSet<String>> {
-    let text = whole::read(disk, FORMER_MEMBERS, BYTES_MAX)?;
+    let text = atomic_file::read(disk, FORMER_MEMBERS, BYTES_MAX)?;
     Ok(text.as_deref().map(serde_json::from_slice).transpose()?.unwrap_or_default())
 }
 

@@ -10,10 +10,10 @@ use super::{Expected, History, RestoreError, of_image, owned, random, restore_on
 use crate::config::check_name;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::bootstrap::restored_epoch;
+use holdfast_consensus::fault::{Problem, Remedy};
 use holdfast_consensus::rivals::descendant;
 use holdfast_env as env;
 use holdfast_fsm::backup::{BackupError, Contents, Verifier};
-use holdfast_host::internal::FrontEnd;
 use holdfast_host::restore::files::{is_data_dir, raft_state};
 use holdfast_log::disk::tree::{exists, remove_tree};
 use holdfast_log::layout::{
@@ -39,7 +39,7 @@ pub fn import_named(
     dir: &Path,
     name: &str,
 ) -> Result<(Contents, ClusterId), RestoreError> {
-    check_name("name", name).map_err(|e| RestoreError::Rejected(e.to_string()))?;
+    check_name("name", name).map_err(|e| RestoreError::Rejected(e.to_string().into()))?;
     let failed = |e: io::Error| unusable(dir, &e);
     let disk = env::create_disk(dir).map_err(failed)?;
     owned(dir)?;
@@ -119,7 +119,9 @@ fn restore_if_it_fits(
         return Err(lacks_space(disk, missing, "import into another directory with --data-dir"));
     }
     if matches!(origin, Origin::Restore(_, verified) if *verified != contents) {
-        return Err(RestoreError::Environment(format!("{image_name} changed while it was read")));
+        return Err(RestoreError::Environment(
+            format!("{image_name} changed while it was read").into(),
+        ));
     }
     Ok(written.map(|()| contents)?)
 }
@@ -134,8 +136,9 @@ pub(super) fn take_rest(verifier: &mut Verifier, image: &mut dyn Read) -> Result
     }
 }
 
-fn occupied(dir: &Path, why: &str) -> RestoreError {
-    RestoreError::Rejected(format!("{} is not empty, so nothing was changed: {why}", dir.display()))
+fn occupied(dir: &Path, why: impl Into<Problem>) -> RestoreError {
+    let with_path = |why| format!("{} is not empty, so nothing was changed: {why}", dir.display());
+    RestoreError::Rejected(why.into().map(with_path))
 }
 
 /// Whose Raft state a directory holds.
@@ -158,7 +161,7 @@ impl Occupant {
         if !is_data_dir(disk).map_err(failed)?
             && let Some(name) = disk.list("").map_err(failed)?.into_iter().find(is_foreign)
         {
-            return Err(occupied(disk.root(), &format!("it contains `{name}`; check the path")));
+            return Err(occupied(disk.root(), format!("it contains `{name}`; check the path")));
         }
         Self::of(disk).map_err(failed)
     }
@@ -213,9 +216,9 @@ pub(super) fn clear_for(
 fn claim(disk: &RealDisk, origin: Origin<'_>) -> Result<(), RestoreError> {
     match (Occupant::of_own_directory(disk)?, origin) {
         (Occupant::Member, _) | (Occupant::UnusedRestore, Origin::Import(_)) => {
-            let remedy = FrontEnd::Executable.set_aside();
-            let why = "it holds a member, which may be newer than the image";
-            Err(occupied(disk.root(), &format!("{why}. To import anyway, first {remedy}")))
+            let why = "it holds a member, which may be newer than the image. To import anyway, first set its \
+                       Raft state aside";
+            Err(occupied(disk.root(), Problem::new(why, Remedy::SetAside)))
         }
         _ => clear(disk).map_err(|error| unusable(disk.root(), &error)),
     }

@@ -15,6 +15,7 @@ pub(crate) use expected::Expected;
 pub use import::{import, import_named};
 pub use undo::undo;
 
+use holdfast_consensus::fault::{HasRemedy, Problem, Remedy};
 use holdfast_consensus::rivals::descendant;
 use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_env as env;
@@ -36,10 +37,10 @@ use std::path::Path;
 pub enum RestoreError {
     /// The disk or the system failed. Another attempt may succeed.
     #[error("{0}")]
-    Environment(String),
+    Environment(Problem),
     /// The data does not allow it, or the operator has not confirmed it.
     #[error("{0}")]
-    Rejected(String),
+    Rejected(Problem),
 }
 
 impl RestoreError {
@@ -47,9 +48,16 @@ impl RestoreError {
     #[must_use]
     pub fn map(self, message: impl FnOnce(String) -> String) -> Self {
         match self {
-            Self::Environment(why) => Self::Environment(message(why)),
-            Self::Rejected(why) => Self::Rejected(message(why)),
+            Self::Environment(why) => Self::Environment(why.map(message)),
+            Self::Rejected(why) => Self::Rejected(why.map(message)),
         }
+    }
+}
+
+impl HasRemedy for RestoreError {
+    fn remedy(&self) -> Option<Remedy> {
+        let (Self::Environment(problem) | Self::Rejected(problem)) = self;
+        problem.remedy()
     }
 }
 
@@ -57,14 +65,14 @@ impl From<BackupError> for RestoreError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Read(e) if e.kind() == io::ErrorKind::InvalidData => {
-                Self::Rejected(BackupError::Image(e.to_string()).to_string())
+                Self::Rejected(Problem::of(&BackupError::Image(e.to_string())))
             }
             BackupError::Read(_)
             | BackupError::Store(_)
             | BackupError::Log(_)
-            | BackupError::Home(HomeError::Disk(_)) => Self::Environment(error.to_string()),
+            | BackupError::Home(HomeError::Disk(_)) => Self::Environment(Problem::of(&error)),
             BackupError::Image(_) | BackupError::Home(_) | BackupError::Refused(_) => {
-                Self::Rejected(error.to_string())
+                Self::Rejected(Problem::of(&error))
             }
         }
     }
@@ -75,7 +83,7 @@ impl From<HostError> for RestoreError {
         match error {
             HostError::Directory(HomeError::Refused(why)) => Self::Rejected(why),
             HostError::Disk { dir, error } => recover::undone(dir.as_ref(), &error),
-            other => Self::Environment(other.to_string()),
+            other => Self::Environment(Problem::of(&other)),
         }
     }
 }
@@ -122,7 +130,7 @@ fn open_owned(dir: &Path) -> Result<RealDisk, RestoreError> {
 }
 
 fn unusable(dir: &Path, error: &dyn std::fmt::Display) -> RestoreError {
-    RestoreError::Environment(format!("data directory {}: {error}", dir.display()))
+    RestoreError::Environment(format!("data directory {}: {error}", dir.display()).into())
 }
 
 /// Converts an error, and names the image if that is the cause.
@@ -195,13 +203,14 @@ pub fn owned(dir: &Path) -> Result<(), RestoreError> {
         return Ok(());
     }
     let about = std::fs::metadata(dir);
-    let about = about.map_err(|e| RestoreError::Environment(format!("{}: {e}", dir.display())))?;
+    let about =
+        about.map_err(|e| RestoreError::Environment(format!("{}: {e}", dir.display()).into()))?;
     if about.uid() == rustix::process::geteuid().as_raw() {
         return Ok(());
     }
     let why =
         "belongs to another user: run this command as the user that the node runs as (`sudo -u`)";
-    Err(RestoreError::Rejected(format!("{} {why}", dir.display())))
+    Err(RestoreError::Rejected(format!("{} {why}", dir.display()).into()))
 }
 
 fn home(name: String) -> io::Result<HomeOptions> {
@@ -215,5 +224,5 @@ fn nonzero() -> io::Result<u64> {
 
 /// A random number that is not zero.
 pub fn random() -> Result<u64, RestoreError> {
-    nonzero().map_err(|e| RestoreError::Environment(format!("no random numbers: {e}")))
+    nonzero().map_err(|e| RestoreError::Environment(format!("no random numbers: {e}").into()))
 }

@@ -50,7 +50,7 @@ pub(super) fn read(
     let identity = match inspect::identity(disk) {
         Ok(identity) => identity,
         // The file can be opened, so its content is corrupt.
-        Err(e @ LogFault::Refused(_)) if disk.open("identity", Mode::Read).is_ok() => {
+        Err(e @ LogFault::NeedsOperator(_)) if disk.open("identity", Mode::Read).is_ok() => {
             return Err(unread(&e));
         }
         Err(e) => return Ok(Err(failed(&e).into())),
@@ -65,10 +65,9 @@ pub(super) fn read(
             ),
             None => ", and no state".to_owned(),
         };
-        return Err(RestoreError::Rejected(format!(
-            "{} holds no member of a cluster{rest}",
-            dir.display()
-        )));
+        return Err(RestoreError::Rejected(
+            format!("{} holds no member of a cluster{rest}", dir.display()).into(),
+        ));
     };
     let last_state = || {
         let locked =
@@ -95,15 +94,13 @@ pub(super) fn read(
 
 /// True if the disk failed or is full, so that the stored state may be intact.
 fn is_disk_error(error: &BackupError) -> bool {
-    error.is_failed_read()
-        || matches!(
-            error,
-            BackupError::Store(StoreFault::Full { .. } | StoreFault::Poisoned { .. })
-                | BackupError::Log(_)
-                | BackupError::Home(
-                    HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. }
-                )
-        )
+    matches!(
+        error,
+        BackupError::Store(
+            StoreFault::Full { .. } | StoreFault::Poisoned { .. } | StoreFault::Unreadable { .. }
+        ) | BackupError::Log(_)
+            | BackupError::Home(HomeError::Disk(_) | HomeError::Log(_) | HomeError::Locked { .. })
+    )
 }
 
 /// The streams group of a stopped node.
@@ -143,17 +140,15 @@ pub fn streams(
             "the streams (group {group}) cannot be read: {error}. Free space or repair the disk, and try again. To \
              continue without the streams, move {} out of the data directory and keep it",
             data_dir.join(group_dir(group)).display()
-        )));
+        ).into()));
     }
     let state = opened.and_then(|state| state.map_err(RestoreError::from)).and_then(|state| {
         if state.identity.cluster != cluster {
-            return Err(RestoreError::Rejected(
-                "its directory belongs to another cluster".to_owned(),
-            ));
+            return Err(RestoreError::Rejected("its directory belongs to another cluster".into()));
         }
         if state.last.index.0 == 0 {
             return Err(RestoreError::Rejected(
-                "this node has not received any of its entries".to_owned(),
+                "this node has not received any of its entries".into(),
             ));
         }
         Ok(state)

@@ -201,11 +201,11 @@ pub fn other_groups(
 /// The error for a step that failed and can be repeated.
 pub fn undone(dir: &Path, error: &dyn std::fmt::Display) -> RestoreError {
     let again = "nothing is lost; run the same command again to resume";
-    RestoreError::Environment(format!("{}: {error}; {again}", dir.display()))
+    RestoreError::Environment(format!("{}: {error}; {again}", dir.display()).into())
 }
 
 fn risk(state: &State) -> Option<String> {
-    sequence::risk(state.identity.member, &state.membership, state.lost, state.held.as_deref())
+    sequence::risk(state.identity.member, &state.membership, state.lost, state.fenced.as_deref())
 }
 
 /// Fails unless the operator has confirmed the recovery, and accepted each loss.
@@ -228,12 +228,12 @@ fn confirm(
             state.last,
             streams.unwrap_or_default(),
             loss.map(|loss| format!(", but {loss}")).unwrap_or_default(),
-        )));
+        ).into()));
     }
     match loss.filter(|_| !consent.accept_loss) {
         Some(loss) => Err(RestoreError::Rejected(format!(
             "{name}: {loss}. Another member may have more; --accept-loss recovers this one anyway"
-        ))),
+        ).into())),
         None => Ok(()),
     }
 }
@@ -268,7 +268,7 @@ fn save_state(
         through: (state.last.term.0, state.last.index.0),
         known_committed: state.committed.0,
         lost: state.lost.map(|(from, to)| (from.0, to.0)),
-        held: state.held.clone(),
+        held: state.fenced.clone(),
         streams: streams_record,
     };
     let groups = streams.iter().map(|streams| streams.group).chain([0]);

@@ -161,5 +161,5 @@ pub(super) fn lacks_space(disk: &RealDisk, missing: u64, elsewhere: &str) -> Res
          and run the command again, or {elsewhere}",
         disk.root().display(),
         missing.div_ceil(1 << 20),
-    ))
+    ).into())
 }

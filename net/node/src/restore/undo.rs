@@ -14,8 +14,9 @@ use std::path::Path;
 /// Returns the folder that had the state. After an interruption, call it again.
 pub fn undo(dir: &Path) -> Result<String, RestoreError> {
     let failed = |error: io::Error| unusable(dir, &error);
-    let rejected =
-        |why: &str| RestoreError::Rejected(format!("nothing was changed: {} {why}", dir.display()));
+    let rejected = |why: &str| {
+        RestoreError::Rejected(format!("nothing was changed: {} {why}", dir.display()).into())
+    };
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
     // The old member would return beside the record of the recovery, and could not start.
     if exists(&disk, RECOVERY).map_err(failed)? {

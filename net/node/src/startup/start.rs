@@ -11,7 +11,6 @@ use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId};
 use holdfast_fsm::command::kind;
-use holdfast_fsm::plane::PartitionStorage;
 use holdfast_fsm::records::VolumeId;
 use holdfast_fsm::startup::{Directory, Member, Partitions, Refusal};
 use holdfast_fsm::{MemoryShares, Metastore, StoreOptions};
@@ -19,6 +18,7 @@ use holdfast_host::clock;
 use holdfast_host::internal::{Listener, Startup};
 use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_log::{Identity, RealDisk};
+use holdfast_partitions::plane::PartitionStorage;
 use std::sync::Arc;
 
 /// The weight of entries after which a checkpoint starts. The store asks for a checkpoint earlier if its overlay fills up,
@@ -68,7 +68,7 @@ fn awaited_restore(disk: &RealDisk) -> Result<Option<AwaitedRestore>, NodeError>
         NodeError::Stopped(StopReason::NeedsOperator(format!(
             "this node was restored, but {} cannot be read ({why}); run `holdfast restore` again",
             disk.root().join(EXPECTED_MEMBERS).display()
-        )))
+        ).into()))
     })
 }
 
@@ -80,12 +80,15 @@ fn reject_newer_store(disk: &RealDisk, of: &Identity, newest_type: u16) -> Resul
     // The normal start reports any other problem with the store.
     let found = Metastore::inspect(disk, &StoreOptions::new(of.cluster, of.epoch)).ok().flatten();
     match found.filter(|header| header.newest_type > newest_type) {
-        Some(header) => Err(NodeError::Stopped(StopReason::NeedsOperator(format!(
-            "the store has applied entries of type {}, but this node is configured to act as \
+        Some(header) => Err(NodeError::Stopped(StopReason::NeedsOperator(
+            format!(
+                "the store has applied entries of type {}, but this node is configured to act as \
              a build that knows types up to {newest_type}; nothing was changed. Raise or \
              remove upgrade.entry_types",
-            header.newest_type
-        )))),
+                header.newest_type
+            )
+            .into(),
+        ))),
         None => Ok(()),
     }
 }
@@ -127,7 +130,7 @@ async fn run_replica(
         .map_err(NodeError::Thread)?;
     let worker = Worker::start(Arc::clone(node), storage, store.view());
     // Commands with `--data-dir` need this start's secret as soon as the node is ready.
-    if replica.status(clock::now()).held.is_none() {
+    if replica.status(clock::now()).fenced.is_none() {
         node.auth.write_access_file();
     }
     let disk = startup.disk.clone();

@@ -56,7 +56,7 @@ impl Auth {
 /// True if the directory is this node's, and may be written to.
 fn may_write(node: &Node) -> bool {
     let published = node.published();
-    let is_fenced = published.replica.as_ref().is_some_and(|replica| replica.held.is_some());
+    let is_fenced = published.replica.as_ref().is_some_and(|replica| replica.fenced.is_some());
     !is_fenced && matches!(published.phase, Phase::Running | Phase::Waiting(_))
 }
 

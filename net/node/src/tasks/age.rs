@@ -31,7 +31,8 @@ pub(super) async fn run(node: Arc<Node>) {
         }
         let wanted = node.take_local_reads();
         left = if wanted { LINGER } else { left.saturating_sub(1) };
-        let takes_calls = published.replica.as_ref().is_some_and(|replica| replica.held.is_none());
+        let takes_calls =
+            published.replica.as_ref().is_some_and(|replica| replica.fenced.is_none());
         let is_due = left > 0 || node.age().is_none_or(|age| age >= IDLE_EVERY);
         if is_due && takes_calls {
             let started = Moment::now();

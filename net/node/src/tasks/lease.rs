@@ -27,7 +27,7 @@ pub(super) async fn run(node: Arc<Node>, disk: RealDisk) {
 /// Reads the rule and performs the duty's actions. Returns `None` if the node is stopping.
 async fn follow_rule(node: &Node, disk: &RealDisk, lease: &mut LeaseDuration) -> Option<()> {
     // A fenced member does not modify its directory.
-    let runs = node.published().replica.as_ref().is_some_and(|replica| replica.held.is_none());
+    let runs = node.published().replica.as_ref().is_some_and(|replica| replica.fenced.is_none());
     let Some(view) = node.view().cloned().filter(|_| runs) else { return Some(()) };
     // The read fails while the store is being reopened.
     let Ok(rules) = blocking(move || Rules::read(&view)).await? else { return Some(()) };

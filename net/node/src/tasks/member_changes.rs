@@ -29,13 +29,16 @@ pub(super) async fn run(node: Arc<Node>) {
             (MembershipOutcome::Done { .. }, _) => tracing::info!("finished `{goal}`"),
             (MembershipOutcome::NotLeader(_), _) => {}
             (MembershipOutcome::Refused(why), detail) => {
-                tracing::warn!("gave up `{goal}`: {}", detail.unwrap_or_else(|| why.to_string()));
+                tracing::warn!(
+                    "gave up `{goal}`: {}",
+                    detail.unwrap_or_else(|| node.host().explain(&why))
+                );
             }
             (MembershipOutcome::Waits(why), detail) => {
                 if rate_limit.is_due(&goal.name, "") {
                     tracing::info!(
                         "continuing `{goal}`: {}",
-                        detail.unwrap_or_else(|| why.to_string())
+                        detail.unwrap_or_else(|| node.host().explain(&why))
                     );
                 }
             }

@@ -42,7 +42,7 @@ async fn request_change(node: &Node, change: Change, rate_limit: &LogLimiter) {
         // A new leader follows the same rules and continues the change.
         MembershipOutcome::Done { .. } | MembershipOutcome::NotLeader(_) => {}
         MembershipOutcome::Waits(why) | MembershipOutcome::Refused(why) => {
-            let why = detail.unwrap_or_else(|| why.to_string());
+            let why = detail.unwrap_or_else(|| node.host().explain(&why));
             if rate_limit.is_due("blocked", &why) {
                 tracing::warn!("{what}: {why}");
             }

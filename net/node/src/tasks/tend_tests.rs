@@ -135,7 +135,7 @@ fn two_lost_members_are_replaced_in_turn() {
     let rules = Rules { replace_after_s: Some(SILENCE_S), ..Rules::default() }.encode();
     assert!(block_on(replace_key(node, Rules::KEY.into(), None, rules.into())));
     let is_connected =
-        |member| node.peers().acquaintances().get(&member).is_some_and(|peer| peer.connections > 0);
+        |member| node.peers().known_peers().get(&member).is_some_and(|peer| peer.connections > 0);
 
     let (lost, new_n3) = (n3.member(), empty("n3"));
     until(|| is_connected(new_n3.member()).then_some(()));

@@ -1,7 +1,7 @@
 //! The JSON form of protobuf values: bytes in Base64, 64-bit numbers as strings, and enums by name.
 
-use base64ct::{Base64Unpadded, Base64UrlUnpadded, Encoding};
 use bytes::Bytes;
+use data_encoding::{BASE64, BASE64_NOPAD, BASE64URL_NOPAD};
 use serde_json::Value;
 
 /// The names of an enum's values, in numeric order. It is empty for other types.
@@ -93,14 +93,14 @@ impl Json for Bytes {
         let decode = |text: &str| {
             // The `base64` command wraps its lines.
             let text = text.replace(['\r', '\n'], "");
-            let text = text.trim_end_matches('=');
-            Base64Unpadded::decode_vec(text).or_else(|_| Base64UrlUnpadded::decode_vec(text)).ok()
+            let text = text.trim_end_matches('=').as_bytes();
+            BASE64_NOPAD.decode(text).or_else(|_| BASE64URL_NOPAD.decode(text)).ok()
         };
         value.as_str().and_then(decode).map(Self::from).ok_or_else(|| "expected Base64".to_owned())
     }
 
     fn write(&self, _: Names, out: &mut String) {
-        out.extend(["\"", &data_encoding::BASE64.encode(self), "\""]);
+        out.extend(["\"", &BASE64.encode(self), "\""]);
     }
 }
 

@@ -137,7 +137,7 @@ impl Status {
 
     /// Uses this text for rejected credentials, unless the cluster has no users that a client could log in as.
     pub(super) fn for_credentials(self, why: Error) -> Self {
-        match why.kind == Kind::Unauthenticated && !why.message.starts_with(NO_ADMINISTRATOR) {
+        match why.kind == Kind::Unauthenticated && !why.details.contains_key(NO_ADMINISTRATOR) {
             true => self.because(why.message),
             false => why.into(),
         }

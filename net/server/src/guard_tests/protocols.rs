@@ -73,7 +73,7 @@ impl SingleNode {
 }
 
 fn request(id: u32, within_ms: u32, command: &Command) -> Request {
-    Request { id, within_ms, ask: RequestBody::Write(command.encode(None).expect("small")) }
+    Request { id, within_ms, request: RequestBody::Write(command.encode(None).expect("small")) }
 }
 
 fn create(name: &str, partitions: u32) -> Command {

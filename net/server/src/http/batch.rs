@@ -1,7 +1,7 @@
 //! `/v1/batch`: many writes in one request, each with the status and the body that it would have had alone.
 
 use super::ApiError;
-use super::intake::{read_body, strip_bom};
+use super::intake::text_body;
 use super::kv::{self, DeleteQuery};
 use super::once::Idempotent;
 use axum::Json;
@@ -145,8 +145,7 @@ pub(super) async fn large_json(
     let fits = size.lower() <= most as u64;
     let room = fits.then(|| service.bodies_kib().try_acquire_many(room));
     let room = room.transpose().map_err(|_| ApiError::busy())?;
-    let body = read_body(body, most, ApiError::too_large(most)).await?;
-    Ok((room, strip_bom(body)))
+    Ok((room, text_body(body, most, || ApiError::too_large(most)).await?))
 }
 
 pub(super) async fn batch(

@@ -169,9 +169,24 @@ pub(super) async fn read_body(
     }
 }
 
+/// Like [`read_body`], for text. The result is UTF-8.
+pub(super) async fn text_body(
+    body: Body,
+    max_bytes: usize,
+    larger: impl Fn() -> ApiError,
+) -> Result<Bytes, ApiError> {
+    let bytes = read_body(body, max_bytes, larger()).await?;
+    match env::text::decode(&bytes).map_err(|why| ApiError::invalid(format!("the body {why}")))? {
+        Cow::Borrowed(text) => Ok(bytes.slice_ref(text.as_bytes())),
+        // A text can be longer in UTF-8 than in UTF-16.
+        Cow::Owned(text) if text.len() > max_bytes => Err(larger()),
+        Cow::Owned(text) => Ok(text.into()),
+    }
+}
+
 /// The body of a request in JSON.
 pub(super) async fn json_body(body: Body) -> Result<Bytes, ApiError> {
-    read_body(body, BODY_MAX, ApiError::too_large(BODY_MAX)).await.map(strip_bom)
+    text_body(body, BODY_MAX, || ApiError::too_large(BODY_MAX)).await
 }
 
 /// Reads a body that must be one JSON object. `form` describes the expected shape in errors.
@@ -193,14 +208,6 @@ pub(super) fn object<T: serde::de::DeserializeOwned>(
         return Err(wrong("it is not a JSON object"));
     }
     serde_json::from_slice(body).map_err(|e| wrong(&e.to_string()))
-}
-
-/// Removes a UTF-8 byte order mark.
-pub(super) fn strip_bom(text: Bytes) -> Bytes {
-    match text.strip_prefix(b"\xef\xbb\xbf") {
-        Some(rest) => text.slice_ref(rest),
-        None => text,
-    }
 }
 
 fn is_too_long(error: &axum::Error) -> bool {
@@ -244,12 +251,6 @@ pub(super) fn unescaped(text: &str) -> Option<Cow<'_, [u8]>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn byte_order_mark_is_removed() {
-        assert_eq!(strip_bom(Bytes::from_static(b"\xef\xbb\xbf{}")), "{}");
-        assert_eq!(strip_bom(Bytes::from_static(b"{}")), "{}");
-    }
 
     #[test]
     fn invalid_percent_encoding_is_rejected() {

@@ -1,7 +1,7 @@
 //! `/v1/topics/{name}/schemas`.
 
 use super::guard::Authenticated;
-use super::intake::{json_body, read_body, strip_bom};
+use super::intake::{json_body, text_body};
 use super::kv::DeleteQuery;
 use super::once::Idempotent;
 use super::preconditions::preconditions;
@@ -45,8 +45,8 @@ pub(super) async fn add(
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
     let conditions = preconditions(&headers)?;
-    let larger = Error::too_large(TopicRule::Schema.to_string());
-    let document = strip_bom(read_body(body, SCHEMA_MAX, larger.into()).await?);
+    let larger = || Error::too_large(TopicRule::Schema.to_string()).into();
+    let document = text_body(body, SCHEMA_MAX, larger).await?;
     let added = service.add_schema(&cx, name, &conditions, document).await?;
     let location = format!("/v1/topics/{}/schemas/{}", added.name, added.schema);
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(added)))

@@ -28,7 +28,7 @@ impl Unlinked {
     }
 }
 
-/// What a member that responds says about its links. An earlier release reports none as missing.
+/// What a member that responds says about its links.
 pub(crate) struct LinkReport {
     pub(crate) name: String,
     pub(crate) member: String,

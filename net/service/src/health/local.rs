@@ -57,7 +57,7 @@ impl Service {
         statuses.iter().try_for_each(|status| {
             let replica = &status.replica;
             let joining = (!has_vote(&replica.membership, replica.member)).then_some(NO_VOTE);
-            let why = status.serves_no_reads().or(replica.held.as_deref()).or(joining);
+            let why = status.serves_no_reads().or(replica.fenced.as_deref()).or(joining);
             why.map_or(Ok(()), |why| Err(format!("group {}: {why}", status.group)))
         })
     }
@@ -101,7 +101,7 @@ fn running(status: &GroupStatus, should_vote: bool) -> Replica {
         ready,
         healthy: reason.is_none(),
         reason,
-        fenced: replica.held.is_some(),
+        fenced: replica.fenced.is_some(),
         configuration: Configuration::of(replica, &status.keeping_up),
     }
 }

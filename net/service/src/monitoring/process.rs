@@ -1,7 +1,7 @@
 //! The standard `process_*` metrics of Prometheus. Those that need `/proc` are omitted without it.
 
-use super::gauge;
 use holdfast_host::clock;
+use holdfast_host::exposition::Samples;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs;
@@ -17,13 +17,13 @@ static STARTED: LazyLock<Option<u64>> = LazyLock::new(|| {
     Some((booted + ticks * MILLIS_PER_TICK) / 1000)
 });
 
-pub(super) fn metrics() -> String {
+pub(super) fn metrics(out: &mut Samples) {
     // The figures would be those of the simulator, and differ between its runs.
     if holdfast_env::simulation().is_some() {
-        return String::new();
+        return;
     }
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    let mut out = format!("process_cpu_seconds_total {}.{:06}\n", cpu.tv_sec, cpu.tv_nsec / 1000);
+    out.add("process_cpu_seconds_total", &[], format!("{}.{:06}", cpu.tv_sec, cpu.tv_nsec / 1000));
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     for (name, value) in [
         ("process_resident_memory_bytes", bytes(&status, "VmRSS:")),
@@ -33,10 +33,9 @@ pub(super) fn metrics() -> String {
         ("process_start_time_seconds", *STARTED),
     ] {
         if let Some(value) = value {
-            gauge(&mut out, name, value);
+            out.add(name, &[], value);
         }
     }
-    out
 }
 
 /// Field 22 of `/proc/self/stat`. Field 2 is the program's name in parentheses, which may contain anything.

@@ -3,12 +3,11 @@
 use crate::{Context, Service};
 use holdfast_controller::records::{Drain, PartitionGoals};
 use holdfast_controller::repair::{Census, Choices, Plan, Verdict};
-use holdfast_fsm::command::kind;
 use holdfast_fsm::records::Assignment;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::operator::{census, former};
-use holdfast_node::store::{self, Reader, newest_view, reading};
+use holdfast_node::store::{Reader, newest_view, reading};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -77,10 +76,6 @@ impl Service {
         lost: &str,
         volumes: &BTreeSet<String>,
     ) -> Result<Option<String>, Error> {
-        // Without this entry, no member can adopt a copy.
-        if store::require_supported(&self.node, &kind::REASSIGN.to_le_bytes()).is_err() {
-            return Ok(None);
-        }
         let choices = Choices { accepts_loss: true, ..Choices::default() };
         let view = newest_view(&self.node, None).await?;
         let census = match complete_census(&self.node, &view, None, lost).await {

@@ -6,7 +6,6 @@ use futures_util::FutureExt;
 use holdfast_consensus::LogId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::command::kind;
 use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRequest, StreamRule};
 use holdfast_fsm::{OnceAnswer, ReadError, Ticket, View};
 use holdfast_host::clock;
@@ -104,17 +103,6 @@ impl<'a> GroupRequest<'a> {
         request.encode(ticket, self.node.request_id()).map_err(|e| Error::invalid(e.to_string()))
     }
 
-    /// Uses [`kind::STREAM_SETTING`] in the metadata group first. Only that group waits until every
-    /// member supports a type, and keeps older builds out afterwards.
-    async fn exclude_older_builds(&self) -> Result<(), Error> {
-        let used = reading(&open_view(self.node, false)?, View::newest_type).await??;
-        if used < kind::STREAM_SETTING {
-            let command = StreamCommand::Trim;
-            self.in_metadata(&StreamRequest { command, delete_acknowledged: Some(false) }).await?;
-        }
-        Ok(())
-    }
-
     /// Executes a command, and returns its entry and its response.
     pub(super) async fn write(
         &self,
@@ -122,9 +110,6 @@ impl<'a> GroupRequest<'a> {
         ticket: Option<Ticket>,
         command: &StreamRequest,
     ) -> Result<(LogId, StreamAnswer), Error> {
-        if command.delete_acknowledged.is_some() {
-            self.exclude_older_builds().await?;
-        }
         let call = Call::ProposeUnique { command: self.encoded(ticket, command)? };
         match traced_call(group.handle(), call, self.left()).await {
             Outcome::Committed { at, result } => decoded(at, &result),

@@ -90,7 +90,7 @@ async fn report(node: &Node, member: MemberId, group: u64) -> Report {
             Report::of(it.not_ready().is_none(), it.leader().is_some())
         });
     }
-    let Some(peer) = node.peers().acquaintances().remove(&member) else { return Report::Down };
+    let Some(peer) = node.peers().known_peers().remove(&member) else { return Report::Down };
     let silent = if peer.connections > 0 { Report::Missing } else { Report::Down };
     let proof = node.sign_request(&Method::GET, LOCAL_STATUS).await;
     let asked =

@@ -17,8 +17,7 @@ use bytes::Bytes;
 use holdfast_consensus::{Index, LogId};
 use holdfast_env as env;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
-use holdfast_fsm::command::kind;
-use holdfast_fsm::policy::{Compatibility, PolicyChange, TopicPolicy};
+use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
     AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
 };
@@ -106,7 +105,8 @@ impl Service {
             && policy == PolicyChange::default()
             && schema.is_none()
         {
-            // Members of the first release can apply this command.
+            // The stored idempotency keys of such requests have the fingerprint of this command. With another one, a retry
+            // across an upgrade would be rejected as a different request.
             let command = Command::CreateTopic(topic.clone());
             let repeated = cx.key.ticket(0, &command, b"")?.map(final_attempt);
             self.write(cx, &command, repeated, cx.timeout_ms()).await
@@ -225,14 +225,7 @@ impl Service {
             let (incarnation, version) = (topic.topic.stamp.incarnation, topic.version);
             let (name, change) = (name.clone(), change.clone());
             let alter = TopicCommand::Alter(AlterTopic { name, incarnation, version, change });
-            // Until the newer entry type is used, every topic has the default policy. Confirming that must not
-            // prevent a downgrade.
-            let is_unused =
-                |view: &View| view.newest_type().is_ok_and(|it| it < kind::CHECKED_TOPIC);
-            let is_default = TopicPolicy::default().changed(*policy) == TopicPolicy::default();
-            let is_moot = is_default && self.node.view().is_some_and(is_unused);
-            let policy = if is_moot { PolicyChange::default() } else { *policy };
-            CheckedCommand { policy, ..TopicOperation::Topic(alter).into() }
+            CheckedCommand { policy: *policy, ..TopicOperation::Topic(alter).into() }
         };
         match self.write_topic(cx, &write, change, command).await? {
             (at, TopicAnswer::Altered { incarnation, version }, _) => {

@@ -58,7 +58,7 @@ pub struct Made {
 pub struct UserRights {
     pub administrator: bool,
     pub name: String,
-    /// Present only for a new administrator: the members whose builds are too old to enforce access.
+    /// Present only for a new administrator, and always empty: every member enforces access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open_members: Option<Vec<String>>,
     pub roles: Vec<String>,

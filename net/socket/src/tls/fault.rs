@@ -38,7 +38,7 @@ pub fn cause(
 ) -> Option<String> {
     let error = find_rustls_error(error)?;
     Some(match error {
-        Error::InvalidCertificate(why) => explain_certificate(why, side, files),
+        Error::InvalidCertificate(why) => format!("its certificate {}", explain_certificate(why, side, files)),
         Error::AlertReceived(alert) => explain_alert(*alert, files),
         Error::NoCertificatesPresented => {
             "it presented no certificate, and this node requires one: configure it with a certificate and key"
@@ -52,25 +52,32 @@ pub fn cause(
     })
 }
 
-/// Explains why the other side's certificate was rejected.
-fn explain_certificate(why: &CertificateError, side: Side, files: &Files) -> String {
+/// True if this side has rejected the other side's certificate.
+#[must_use]
+pub fn is_certificate_rejected(error: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(find_rustls_error(error), Some(Error::InvalidCertificate(_)))
+}
+
+/// Explains why a certificate was rejected. It continues a sentence whose subject is the certificate.
+#[must_use]
+pub fn explain_certificate(why: &CertificateError, side: Side, files: &Files) -> String {
     match why {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => match &files.ca {
             Some(ca) => format!(
-                "its certificate is signed by no authority in {}: add the issuing CA to that file, or \
+                "is signed by no authority in {}: add the issuing CA to that file, or \
                  reissue the certificate with a CA in it",
                 ca.display()
             ),
-            None => "its certificate is signed by no authority that this system trusts: pass its CA \
+            None => "is signed by no authority that this system trusts: pass its CA \
                      certificate with --ca"
                 .to_owned(),
         },
         CertificateError::ExpiredContext { time, not_after } => format!(
-            "its certificate expired {} ago: renew it",
+            "expired {} ago: renew it",
             format_duration(time.as_secs().saturating_sub(not_after.as_secs()))
         ),
         CertificateError::NotValidYetContext { time, not_before } => format!(
-            "its certificate is not valid for another {}: check the clocks of both machines",
+            "is not valid for another {}: check the clocks of both machines",
             format_duration(not_before.as_secs().saturating_sub(time.as_secs()))
         ),
         CertificateError::NotValidForNameContext { expected, presented } => {
@@ -78,21 +85,23 @@ fn explain_certificate(why: &CertificateError, side: Side, files: &Files) -> Str
             let names = if names.is_empty() { "no name".to_owned() } else { names.join(", ") };
             let wanted = expected.to_str();
             format!(
-                "its certificate is for {names}, and not for {wanted}: use a name that it has, or renew it with \
+                "is for {names}, and not for {wanted}: use a name that it has, or renew it with \
                  {wanted} among its names"
             )
         }
         CertificateError::InvalidPurposeContext { .. } | CertificateError::InvalidPurpose => {
             let purpose = if side == Side::Dialler { "server" } else { "client" };
-            format!("its certificate may not be used by a {purpose}: renew it with that purpose (extended key usage)")
+            format!(
+                "may not be used by a {purpose}: renew it with that purpose (extended key usage)"
+            )
         }
         CertificateError::Other(other) if other.0.is::<ExpiredCa>() => {
-            "its certificate is signed by an authority whose own certificate has expired: renew the CA \
+            "is signed by an authority whose own certificate has expired: renew the CA \
              certificate in the CA file of every node and client"
                 .to_owned()
         }
         CertificateError::Other(other) => unclassified(&other.0.to_string()),
-        other => format!("its certificate cannot be accepted: {other}"),
+        other => format!("cannot be accepted: {other}"),
     }
 }
 
@@ -109,9 +118,9 @@ fn unclassified(name: &str) -> String {
         "UnsupportedCertVersion" => {
             "is not X.509 version 3: reissue it with extensions, including a subjectAltName"
         }
-        _ => return format!("its certificate cannot be accepted: {name}"),
+        _ => return format!("cannot be accepted: {name}"),
     };
-    format!("its certificate {why}")
+    why.to_owned()
 }
 
 /// Explains an alert that the other side sent.
@@ -153,8 +162,10 @@ fn bare(name: &str) -> &str {
     inside.trim_end_matches(')').trim_matches('"')
 }
 
-/// Formats a duration in the largest unit of which it has at least two.
-fn format_duration(seconds: u64) -> String {
+/// Formats a duration in the largest unit of which it has at least two. `humantime` does not round, so it would
+/// describe a certificate down to the second.
+#[must_use]
+pub fn format_duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7200 => format!("{} minutes", seconds / 60),

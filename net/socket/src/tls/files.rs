@@ -1,5 +1,6 @@
 //! Certificates, keys and authorities in PEM files.
 
+use holdfast_env::text::decode;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
@@ -73,7 +74,8 @@ fn read(file: Option<&PathBuf>) -> Result<Vec<u8>, BadFile> {
     if bytes.len() as u64 > FILE_MAX {
         return Err(BadFile::new(Some(file), "is larger than 1 MiB; check the path"));
     }
-    Ok(normalized(&bytes))
+    let text = decode(&bytes).map_err(|why| BadFile::new(Some(file), why.to_string()))?;
+    Ok(normalized(&text))
 }
 
 /// Rejects a key with a password. The parser would call PKCS#1 and SEC1 invalid base64, and skip PKCS#8.
@@ -91,12 +93,9 @@ fn reject_encrypted(file: &Path, text: &[u8]) -> Result<(), BadFile> {
 }
 
 /// Undoes what editors and `cat` do to PEM text. The parser would silently skip the affected blocks.
-///
-/// PEM is ASCII, so dropping NUL and non-ASCII bytes removes byte order marks and decodes UTF-16, even in a
-/// bundle that was concatenated from files with different encodings.
-fn normalized(bytes: &[u8]) -> Vec<u8> {
-    let ascii = bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0);
-    let text: String = ascii.map(|byte| char::from(*byte)).collect();
+fn normalized(text: &str) -> Vec<u8> {
+    // PEM is ASCII. This drops no-break spaces, and the byte order marks of concatenated files.
+    let text = text.replace(|c: char| !c.is_ascii(), "");
     // A file without a final newline was concatenated with the next one.
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
     let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());

@@ -9,7 +9,7 @@ mod files;
 mod verifier;
 
 pub use anchors::Anchors;
-pub use fault::{Side, cause};
+pub use fault::{Side, cause, explain_certificate, format_duration, is_certificate_rejected};
 pub use files::{BadFile, Files, Material, provider};
 
 use crate::stream::Stream;

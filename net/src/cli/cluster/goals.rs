@@ -40,7 +40,7 @@ pub(super) async fn drain(
     {
         let recorded =
             post(client, &format!("/v1/members/{}/leave-when-drained", escape(word))).await?;
-        // The node has left already, or the cluster runs an earlier release.
+        // The node has left already.
         if recorded.status != StatusCode::NOT_FOUND {
             expect_success(recorded)?;
             is_recorded = true;

@@ -92,7 +92,8 @@ pub(in super::super) fn time(text: &str) -> Result<Kept, String> {
     ms.map(|ms| Kept(Some(ms))).ok_or_else(|| wrong.to_owned())
 }
 
-/// Formats a retention time in the largest unit that divides it.
+/// Formats a retention time in the largest unit that divides it. `humantime` counts months of 30.44 days, so it
+/// would show 90 days as `2months 29days 2h 52m 48s`.
 pub(in super::super) fn kept(ms: &Value) -> String {
     let Some(ms) = ms.as_u64() else { return "forever".to_owned() };
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];

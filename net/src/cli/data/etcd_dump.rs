@@ -1,11 +1,12 @@
 //! Reads the output of `etcdctl get -w json` one key at a time.
 
 use base64ct::{Base64, Encoding};
+use holdfast_env::text::decode_stream;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::fmt;
-use std::io::BufRead;
+use std::io::{BufReader, Read};
 
 pub(super) enum Item {
     /// The revision of a response, which etcd writes before the keys.
@@ -44,16 +45,11 @@ fn is_not_zero<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
 /// Passes each item to `visit`, until that returns false. The input may hold several responses, such as the pages of a
 /// large range. It is an error if the last one says that more keys follow.
 pub(super) fn read(
-    mut input: impl BufRead,
+    input: impl Read,
     mut visit: impl FnMut(Item) -> bool,
 ) -> Result<(), serde_json::Error> {
-    match input.fill_buf().map_err(serde_json::Error::io)? {
-        [0xef, 0xbb, 0xbf, ..] => input.consume(3),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            return Err(Error::custom("it is UTF-16, not UTF-8"));
-        }
-        _ => {}
-    }
+    // Keys and values are Base64, so a replaced character is an error.
+    let input = BufReader::new(decode_stream(input));
     let mut json = serde_json::Deserializer::from_reader(input);
     loop {
         let more = json.deserialize_map(Response(&mut visit))?;

@@ -13,7 +13,7 @@ use hyper::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -170,7 +170,7 @@ fn read(file: &Path, records: &mpsc::Sender<Item>) -> Result<(), Failure> {
         true => process::stdin(),
         false => Box::new(File::open(file).map_err(unreadable)?),
     };
-    let result = etcd_dump::read(BufReader::new(input), |it| records.blocking_send(it).is_ok());
+    let result = etcd_dump::read(input, |it| records.blocking_send(it).is_ok());
     result.map_err(|e| match e {
         e if e.is_io() => unreadable(e.into()),
         e if e.is_eof() => {

@@ -2,7 +2,7 @@
 
 use super::super::Failure;
 use bytes::Bytes;
-use holdfast_node::client::escape;
+use holdfast_node::client::escape_bytes;
 use holdfast_node::hex::unhex;
 
 #[derive(clap::Args)]
@@ -23,10 +23,5 @@ impl KeyArgs {
 
 /// The path of a key in the HTTP API.
 pub(super) fn path(key: &[u8]) -> String {
-    let mut path = "/v1/kv/".to_owned();
-    for chunk in key.utf8_chunks() {
-        path += &escape(chunk.valid());
-        path.extend(chunk.invalid().iter().map(|byte| format!("%{byte:02X}")));
-    }
-    path
+    format!("/v1/kv/{}", escape_bytes(key))
 }

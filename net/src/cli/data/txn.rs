@@ -1,25 +1,19 @@
 //! `holdfast kv txn`.
 
 use super::super::ask::{Ask, ask, expect_success};
-use super::super::{ClientArgs, Failure};
+use super::super::{ClientArgs, Failure, input};
 use super::{done, shown};
 use bytes::Bytes;
-use holdfast_env::process;
-use holdfast_node::text::decode;
 use hyper::Method;
 use serde_json::Value;
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::Path;
 
-/// Largest transaction, in bytes of JSON; one byte more is read, so that the node says what is wrong.
-const MOST: u64 = 1 << 20;
+/// Largest transaction, in bytes of JSON.
+const MOST: usize = 1 << 20;
 
 /// Sends a transaction, and prints the branch that ran and the result of each operation.
 pub(super) async fn txn(file: &Path, client: &ClientArgs) -> Result<(), Failure> {
-    let body = read(file).map_err(|e| {
-        Failure::environment(format!("cannot read {}: {e}; nothing was written", file.display()))
-    })?;
+    let body = input::text(file, MOST)?;
     let request = Ask { method: Method::POST, path: "/v1/txn", body: Bytes::from(body) };
     let answer = expect_success(ask(client, request).await?)?;
     let said = answer.json();
@@ -30,19 +24,6 @@ pub(super) async fn txn(file: &Path, client: &ClientArgs) -> Result<(), Failure>
     }
     done(client, &answer, &text);
     Ok(())
-}
-
-fn read(file: &Path) -> io::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    let most = MOST + 1;
-    match file.to_str() {
-        Some("-") => process::stdin().take(most).read_to_end(&mut body)?,
-        _ => File::open(file)?.take(most).read_to_end(&mut body)?,
-    };
-    // Editors and shells may save JSON with a byte order mark, also in UTF-16. A file that is too
-    // large or not text is sent unchanged, and the node reports why.
-    let text = decode(&body).filter(|_| body.len() as u64 <= MOST);
-    Ok(text.map_or(body, String::into_bytes))
 }
 
 /// The result of an operation, with control characters escaped.

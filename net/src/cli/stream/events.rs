@@ -1,7 +1,7 @@
 //! `holdfast stream append` and `read`.
 
 use super::super::data::{done, shown};
-use super::super::{Failure, print_bytes, print_line};
+use super::super::{Failure, input, print_bytes, print_line};
 use super::Of;
 use clap::Args;
 use holdfast_env::process;
@@ -12,9 +12,8 @@ use holdfast_server::http::{hex, unhex};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::ffi::OsString;
-use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 #[derive(Args)]
 pub(in super::super) struct AppendArgs {
@@ -58,48 +57,20 @@ pub(in super::super) struct ReadArgs {
     follow: bool,
 }
 
-fn too_much(why: &str) -> Failure {
-    let message = format!("{why}; nothing was written");
-    let said = json!({ "code": "too_large", "message": message });
-    Failure::check(format!("too_large: {message}")).with(said)
-}
-
-/// Reads a file, and fails as soon as it exceeds `most` bytes.
-fn contents(path: &Path, most: usize) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let mut read = |from: &mut dyn Read| from.take(most as u64 + 1).read_to_end(&mut bytes);
-    let read = match path == Path::new("-") {
-        true => read(&mut process::stdin()),
-        false => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
-    };
-    let path = path.display();
-    read.map_err(|e| {
-        Failure::environment(format!("cannot read {path}: {e}; nothing was written"))
-    })?;
-    match bytes.len() > most {
-        true => Err(too_much(&format!("{path} has more than {most} bytes"))),
-        false => Ok(bytes),
-    }
-}
-
-/// The lines of a text, however it was saved.
-fn lines(text: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
-    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
-        return Err(Failure::check("the lines are in UTF-16: save them as UTF-8"));
-    }
-    let lines = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text).split(|b| b"\r\n".contains(b));
-    Ok(lines.filter(|line| !line.is_empty()).map(<[u8]>::to_vec).collect())
+/// The non-empty lines of a text, with any line endings.
+fn lines(text: &str) -> Vec<Vec<u8>> {
+    text.split(['\r', '\n']).filter(|line| !line.is_empty()).map(Vec::from).collect()
 }
 
 pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
     let events = match (&args.lines, &args.file) {
-        (Some(path), _) => lines(&contents(path, APPENDED_BYTES_MAX)?)?,
-        (None, Some(path)) => vec![contents(path, EVENT_MAX)?],
+        (Some(path), _) => lines(&input::text(path, APPENDED_BYTES_MAX)?),
+        (None, Some(path)) => vec![input::bytes(path, EVENT_MAX)?],
         (None, None) => args.events.into_iter().map(OsString::into_vec).collect(),
     };
     if events.len() > APPENDED_MAX {
         let count = events.len();
-        return Err(too_much(&format!(
+        return Err(input::too_large(&format!(
             "{count} events exceed the limit of {APPENDED_MAX} per append; split the input, for example with `split -l`"
         )));
     }
@@ -185,10 +156,8 @@ mod tests {
 
     #[test]
     fn lines_are_the_same_however_they_were_saved() {
-        for text in [&b"a b\nc"[..], b"\xef\xbb\xbfa b\r\nc\r\n", b"a b\r\rc\n\n"] {
-            assert_eq!(lines(text).expect("lines"), [&b"a b"[..], b"c"]);
+        for text in ["a b\nc", "a b\r\nc\r\n", "a b\r\rc\n\n"] {
+            assert_eq!(lines(text), [&b"a b"[..], b"c"]);
         }
-        assert!(lines(b"\xff\xfea\0").is_err());
-        assert_eq!(contents(Path::new("/dev/zero"), 9).expect_err("endless").status, 1);
     }
 }

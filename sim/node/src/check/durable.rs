@@ -61,12 +61,6 @@ fn is_exempt(machine: &Machine) -> bool {
     machine.may_fail.get() || machine.is_scarred.get()
 }
 
-/// A read error counts as corruption. The member keeps that file, and waits for the state of a peer.
-fn has_set_unreadable_store_aside(machine: &Machine, group: usize) -> bool {
-    let files = machine.synced(group, &["store/stale-"]);
-    machine.has_failing_store_read.get() && files.is_ok_and(|it| !it.paths().is_empty())
-}
-
 impl Durable {
     /// Reads the directory if its files or its store have changed, or if `is_due`.
     pub(super) fn check(
@@ -166,10 +160,9 @@ impl Durable {
             (identity.state == IdentityState::Empty, published(machine, group));
         let status = published.as_ref().and_then(|it| it.replica.as_ref());
         let hello = machine.node().filter(|_| group == 0).map(|it| it.peers().me());
-        let is_covered = log.base.index <= store.index
-            || store.index.0 == 0 && has_set_unreadable_store_aside(machine, group);
+        let is_covered = log.base.index <= store.index;
         let broken = broken! {
-            "a corrupt log" unless log.holes.is_empty() && log.held.is_none(),
+            "a corrupt log" unless log.corrupt.is_empty() && log.fenced.is_none(),
             "a term before it has a cluster" unless !is_empty || log.hard.term.0 == 0,
             "an entry of a term that it does not have" unless log.last.term <= log.hard.term,
             "a commit index without the committed entry"

@@ -192,7 +192,8 @@ fn facts(
     let (log, earlier) = (ledger.log(group), now.saturating_sub(service_time(world)));
     let (works, applied) = (|since| truth.works(group, machine.number, since), status.applied.last);
     let leader = all.leader().map(|it| (all.replicas[it].term, all.replicas[it].id));
-    let is_intact = status.damaged.is_none() && status.held.is_none() && status.no_space.is_none();
+    let is_intact =
+        status.damaged.is_none() && status.fenced.is_none() && status.no_space.is_none();
     broken! {
         "a commit index that no leader has reached"
             unless status.commit <= all.committed.index.max(applied.index) || status.commit.0 <= 1,

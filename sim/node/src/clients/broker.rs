@@ -6,7 +6,7 @@ use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, World, sleep, world};
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
-use holdfast_log::{Disk, MemDisk, whole};
+use holdfast_log::{Disk, MemDisk, disk::atomic_file};
 use holdfast_node::broker::{Batch, Copies, LocalCopy, Records};
 use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
@@ -47,7 +47,7 @@ pub(crate) fn length(machine: &Machine, dir: &str) -> Option<u64> {
 }
 
 pub(crate) fn number(directory: &MemDisk, file: &str) -> Option<u64> {
-    String::from_utf8(whole::read(directory, file, 32).ok()??).ok()?.parse().ok()
+    String::from_utf8(atomic_file::read(directory, file, 32).ok()??).ok()?.parse().ok()
 }
 
 pub(crate) async fn run(world: Rc<World>, machine: usize, node: Arc<Node>) {
@@ -100,7 +100,7 @@ fn append(directory: &Path, copy: &CopyStamp) -> io::Result<()> {
 
 fn add(directory: &Path, count: u64) -> io::Result<()> {
     let count = Counts.length(directory)? + count;
-    whole::replace(&env::open_disk(directory)?, RECORDS, count.to_string().as_bytes())
+    atomic_file::replace(&env::open_disk(directory)?, RECORDS, count.to_string().as_bytes())
 }
 
 struct Counts;
@@ -108,7 +108,7 @@ struct Counts;
 impl Records for Counts {
     fn length(&self, directory: &Path) -> io::Result<u64> {
         let disk = env::open_disk(directory)?;
-        let Some(text) = whole::read(&disk, RECORDS, 32)? else { return Ok(0) };
+        let Some(text) = atomic_file::read(&disk, RECORDS, 32)? else { return Ok(0) };
         // The last write may have failed before this sync.
         disk.sync_dir("")?;
         String::from_utf8_lossy(&text).parse().map_err(io::Error::other)

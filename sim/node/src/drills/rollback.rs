@@ -7,8 +7,13 @@ use crate::check::quorum::published;
 use crate::clients::request::Request;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, sleep};
+use holdfast_consensus::Micros;
 use holdfast_host::Phase;
 use holdfast_service::Need;
+use std::collections::BTreeMap;
+
+/// How long late peers stay down.
+const LATE: Micros = 5 * SECOND;
 
 pub(super) async fn run(drill: &Drill<'_>) {
     let Drill { world, machine, slot, .. } = *drill;
@@ -36,7 +41,7 @@ pub(super) async fn run(drill: &Drill<'_>) {
     match peers {
         "crash" => others().for_each(|it| world.cut_power(it)),
         "restart" | "are late" => others().for_each(|it| {
-            it.down_until.set(world.now() + if peers == "restart" { SECOND } else { 5 * SECOND });
+            it.down_until.set(world.now() + if peers == "restart" { SECOND } else { LATE });
             world.stop(it);
         }),
         "are slow" => {
@@ -51,23 +56,36 @@ pub(super) async fn run(drill: &Drill<'_>) {
     let mut files = machine.disk().files();
     files.retain(|path, _| !is_restored(path));
     files.extend(copy.into_iter().filter(|(path, _)| is_restored(path)));
+    let is_known_copy = mark_as_copy(&mut files, slot.one_in("known copy", 2));
     machine.may_fail.set(true);
     world.replace_files(machine, files);
+    if is_known_copy && peers == "are late" {
+        expect_no_part(drill, of_streams, LATE).await;
+    }
     expect_fence(drill, of_streams, peers).await;
 }
 
-async fn expect_fence(drill: &Drill<'_>, of_streams: bool, peers: &str) {
+/// Makes the `peers` file name another inode than its own, or removes it. Returns true if it now reveals the copy.
+fn mark_as_copy(files: &mut BTreeMap<String, Vec<u8>>, is_known: bool) -> bool {
+    let path = format!("{DATA_DIR}/peers");
+    let Some(file) = files.remove(&path).filter(|_| is_known) else { return false };
+    let text = String::from_utf8_lossy(&file).replacen("inode=", "inode=1000", 1);
+    files.insert(path, text.into_bytes());
+    true
+}
+
+/// Whether the member is fenced, once its replica runs.
+fn is_fenced(machine: &Machine, of_streams: bool) -> Option<bool> {
+    let running = published(machine, of_streams.into()).filter(|it| it.phase == Phase::Running);
+    Some(running?.replica.as_ref()?.fenced.is_some())
+}
+
+/// For this long, the member's replica may run only if it is fenced.
+async fn expect_no_part(drill: &Drill<'_>, of_streams: bool, duration: Micros) {
     let Drill { world, machine, .. } = *drill;
-    let is_fenced = || {
-        let running = published(machine, of_streams.into()).filter(|it| it.phase == Phase::Running);
-        Some(running?.replica.as_ref()?.held.is_some())
-    };
-    let hears_all = !of_streams
-        && matches!(peers, "run" | "are slow")
-        && world.setup.network_latency <= 5 * MILLISECOND;
-    let until = world.now() + 2 * SECOND;
-    while hears_all && is_fenced() != Some(true) && world.now() < until {
-        if is_fenced() == Some(false) {
+    let until = world.now() + duration;
+    while is_fenced(machine, of_streams) != Some(true) && world.now() < until {
+        if is_fenced(machine, of_streams) == Some(false) {
             world.fail(
                 "identity",
                 format!("{} took part before it had heard its peers", machine.name),
@@ -75,8 +93,22 @@ async fn expect_fence(drill: &Drill<'_>, of_streams: bool, peers: &str) {
         }
         sleep(3 * MILLISECOND).await;
     }
+}
+
+async fn expect_fence(drill: &Drill<'_>, of_streams: bool, peers: &str) {
+    let Drill { world, machine, .. } = *drill;
+    let hears_all = !of_streams
+        && matches!(peers, "run" | "are slow")
+        && world.setup.network_latency <= 5 * MILLISECOND;
+    if hears_all {
+        expect_no_part(drill, of_streams, 2 * SECOND).await;
+    }
     let stays_out = async || {
-        ensure!(is_fenced() == Some(true), "{} runs on an older copy of its files", machine.name);
+        ensure!(
+            is_fenced(machine, of_streams) == Some(true),
+            "{} runs on an older copy of its files",
+            machine.name
+        );
         Ok(())
     };
     eventually(world, ("identity", 12 * SECOND), &stays_out).await;

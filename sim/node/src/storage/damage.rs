@@ -9,7 +9,7 @@ use holdfast_consensus::{Body, ClusterId};
 use holdfast_fsm::backup::{IMPORT, RECOVERY};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_fsm::{Command, StoreOptions, altered_store};
-use holdfast_log::{Identity, MemDisk, inspect, whole};
+use holdfast_log::{Identity, MemDisk, disk::atomic_file, inspect};
 use holdfast_sim::damage::{Change, Step};
 use holdfast_sim::world::durable_lengths;
 use std::error::Error;
@@ -62,7 +62,7 @@ impl Victim<'_> {
     pub(super) fn overwrite(&self, file: &str, bytes: &[u8]) -> Result<(), Failure> {
         let disk = self.directory()?;
         disk.set_budget(None);
-        whole::replace(&disk, file, bytes)?;
+        atomic_file::replace(&disk, file, bytes)?;
         world().setup.disks.mount(self.machine);
         Ok(())
     }

@@ -2,9 +2,11 @@
 
 use crate::slots::Slot;
 use crate::world::machine::Machine;
-use crate::world::{SECOND, World, sleep};
+use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
-use holdfast_log::mem_disk::Op::{Create, Read, Rename, SetLen, Sync, SyncDir, Unlink, Write};
+use holdfast_log::mem_disk::Op::{
+    self, Create, Read, Rename, SetLen, Sync, SyncDir, Unlink, Write,
+};
 
 /// Makes one of the machine's coming disk operations fail.
 pub(crate) fn plan_failure(machine: &Machine) {
@@ -17,13 +19,14 @@ pub(crate) fn plan_failure(machine: &Machine) {
     if op == SyncDir && path.is_empty() {
         machine.disk().clear_failures();
     }
-    if op == Read && path == "/store" {
-        machine.has_failing_store_read.set(true);
-    }
     machine.disk().fail_after(op, path, machine.random() % range);
 }
 
 pub(crate) async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, lasts: Micros) {
+    let is_shared = slot.kind == "disk-error" && slot.one_in("strikes every store", 2);
+    if is_shared && !world.setup.is_embedded {
+        return store_outage(world, slot, lasts).await;
+    }
     victim.excused_until.update(|until| until.max(world.now() + lasts + 3 * SECOND));
     if slot.one_in("strikes at startup", 3) {
         world.kill(victim);
@@ -38,4 +41,39 @@ pub(crate) async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, las
     sleep(lasts).await;
     world.setup.disks.limit_space(victim);
     victim.disk().clear_failures();
+}
+
+/// The stores of all members fail together for a while, as on a shared storage array. No byte is damaged, so the final
+/// checks demand every acknowledged write, without an operator.
+async fn store_outage(world: &World, slot: &Slot, lasts: Micros) {
+    let failing = slot.pick::<&[Op]>("operations", &[&[Read], &[Read, Write, Sync]]);
+    let until = world.now() + lasts;
+    // A member that runs on its caches would not notice that reads fail.
+    let restarts = failing == [Read] || slot.one_in("strikes at startup", 3);
+    world.mark("store-outage");
+    for machine in &world.machines {
+        machine.store_outage.set((failing, until));
+        // A member verifies its store again every few seconds, and may then have to restart.
+        machine.excused_until.update(|it| it.max(until + 8 * SECOND));
+        if restarts {
+            world.kill(machine);
+        }
+    }
+    while world.now() < until {
+        world.machines.iter().for_each(|machine| renew_outage(world, machine));
+        sleep((20 * MILLISECOND).min(until - world.now())).await;
+    }
+    world.machines.iter().for_each(|machine| machine.disk().clear_failures());
+}
+
+/// A planned failure strikes once, and ends with its process. So an outage keeps planning more.
+pub(crate) fn renew_outage(world: &World, machine: &Machine) {
+    let (failing, until) = machine.store_outage.get();
+    if world.now() < until {
+        let disk = machine.disk();
+        disk.clear_failures();
+        for op in failing {
+            (0..16).for_each(|_| disk.fail_next(*op, ".redb"));
+        }
+    }
 }

@@ -66,7 +66,7 @@ pub(crate) async fn corrupt(world: &Rc<World>, number: u64) {
 
 /// Why a replica is fenced, or has stopped or refused to start.
 fn complaint(machine: &Machine, group: usize) -> Option<String> {
-    let fence = published(machine, group).and_then(|it| it.replica.as_ref()?.held.clone());
+    let fence = published(machine, group).and_then(|it| it.replica.as_ref()?.fenced.clone());
     fence.or_else(|| match group {
         0 => machine.last_error.borrow().clone(),
         _ => Some(machine.node()?.streams().missing(&[])?.1)
@@ -178,8 +178,8 @@ impl Victim<'_> {
         let votes = is_only && members.outgoing.is_empty() && members.is_voter(status.member);
         ensure!(votes && status.not_ready.is_none(), "it reports {status:?}");
         let disk = self.machine.synced(self.group, &["log/"]).map_err(|why| why.to_string())?;
-        let holes = inspect::proved(&disk).map_err(|why| why.to_string())?.holes;
-        ensure!(holes.iter().all(|it| it.index < status.first), "its log lacks {holes:?}");
+        let corrupt = inspect::proved(&disk).map_err(|why| why.to_string())?.corrupt;
+        ensure!(corrupt.iter().all(|it| it.index < status.first), "its log lacks {corrupt:?}");
         let views = [node.view().cloned(), node.streams().running().map(|it| it.view().clone())];
         let view = views[self.group].as_ref().ok_or("it has no store")?;
         log.model(view.applied().map_err(|why| why.to_string())?.0.index.0)
@@ -250,7 +250,7 @@ impl Victim<'_> {
     async fn replace(&self, world: &Rc<World>) -> Result<(), Failure> {
         let (machine, name) = (self.machine, self.machine.name.clone());
         let is_fenced = published(machine, self.group)
-            .is_some_and(|it| it.replica.as_ref().is_some_and(|it| it.held.is_some()));
+            .is_some_and(|it| it.replica.as_ref().is_some_and(|it| it.fenced.is_some()));
         if is_fenced && !world.is_turbulent() {
             world.kill(machine);
             let consent = Consent { others_are_lost: true, accept_loss: false };

@@ -9,6 +9,7 @@ use holdfast_env::process::Process;
 use holdfast_fsm::records::Owner;
 use holdfast_log::MemDisk;
 use holdfast_log::home::group_dir;
+use holdfast_log::mem_disk::Op;
 use holdfast_node::broker::Copies;
 use holdfast_node::node::Node;
 use std::cell::{Cell, RefCell};
@@ -56,8 +57,8 @@ pub(crate) struct Machine {
     pub(crate) last_error: RefCell<Option<String>>,
     /// A log or a snapshot was corrupted. A repair does not overwrite the corrupt bytes.
     pub(crate) is_scarred: Cell<bool>,
-    /// A read of a store was planned to fail.
-    pub(crate) has_failing_store_read: Cell<bool>,
+    /// These operations fail on its stores, until this time.
+    pub(crate) store_outage: Cell<(&'static [Op], Micros)>,
     /// Its disk has a fault, or had one recently, until this time.
     pub(crate) excused_until: Cell<Micros>,
     /// Rises whenever its files are replaced.
@@ -119,7 +120,7 @@ impl Machine {
             may_fail: Cell::new(false),
             last_error: RefCell::default(),
             is_scarred: Cell::new(false),
-            has_failing_store_read: Cell::new(false),
+            store_outage: Cell::new((&[], 0)),
             excused_until: Cell::new(0),
             generation: Cell::new(0),
             last_read: Cell::new(0),

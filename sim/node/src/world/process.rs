@@ -8,8 +8,8 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
 use holdfast_host::internal::Listener;
 use holdfast_host::peer::auth::Token;
+use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::RandomLoss;
-use holdfast_log::{Disk, MemDisk};
 use holdfast_node::config::{ClusterState, Config, LogFormat, MemberEntry};
 use holdfast_node::node::Node;
 use std::collections::BTreeMap;
@@ -87,11 +87,7 @@ impl World {
         self.new_process(machine, async move {
             let machine = &world.machines[number];
             tracing::info!("starts");
-            // A directory without its `peers` file may be a copy, and waits three seconds for an absent voter.
-            let has = |file| machine.disk().is_dir(&format!("{DATA_DIR}/{file}")).is_ok();
-            if has("log") && !has("peers") {
-                machine.stalls.borrow_mut().insert("start", world.now() + 3 * SECOND);
-            }
+            crate::storage::errors::renew_outage(&world, machine);
             let newest =
                 if machine.outdated_until.get() > 0 { TYPE_OF_FIRST_RELEASE } else { kind::NEWEST };
             let peer_addr = config.peer_addr;
@@ -104,6 +100,7 @@ impl World {
                 .remote_key_file(Some("remote.keys".into()))
                 .memory_budget(Some(16 * (world.setup.cache_kib << 10)))
                 .disk_budget(world.setup.disks.setting(number))
+                .assumed_entry_type(TYPE_OF_FIRST_RELEASE)
                 .ready_lag(world.setup.ready_lag)
                 .snapshot_policy(snapshot_policy);
             let end = async {

@@ -143,7 +143,7 @@ impl<A: Sum> Fixture<A> {
         let epoch = clock::random_u64().expect("a number");
         let options = self.options(accept_loss);
         let recovered = restore::recover::<A>(&disk, &options, epoch, clock::wall_millis());
-        recovered.map(drop).map_err(|why| why.error.to_string())
+        recovered.map(drop).map_err(|why| why.to_string())
     }
 
     fn set_aside(&self) -> Result<(), String> {

@@ -1,6 +1,7 @@
 //! Loads the patch files of the workspace.
 
-use holdfast_sim::mutants::{Mutant, former_names};
+use holdfast_log::disk::text::decode;
+use holdfast_sim::mutants::Mutant;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -10,26 +11,21 @@ pub(super) struct PatchFile {
     pub(super) path: PathBuf,
     /// The whole file: header and diff.
     pub(super) text: String,
-    formerly: Vec<String>,
 }
 
 impl PatchFile {
     fn read(path: PathBuf, hints: bool) -> Result<Self, String> {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        let failed = |e: String| format!("{name}: {e}");
-        let (mutant, formerly) = match hints {
-            true => (Mutant::read(&name, &text), former_names(&text)),
-            false => (Mutant::without_hints(&name, &text), Ok(Vec::new())),
-        };
-        let (mutant, formerly) = (mutant.map_err(failed)?, formerly.map_err(failed)?);
-        Ok(Self { mutant, path, text, formerly })
+        let bytes = fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+        let text = decode(&bytes).map_err(|why| format!("{} {why}", path.display()))?.into_owned();
+        let read = if hints { Mutant::read } else { Mutant::without_hints };
+        let mutant = read(&name, &text).map_err(|e| format!("{name}: {e}"))?;
+        Ok(Self { mutant, path, text })
     }
 
-    /// True if its current name or a former one starts with `prefix`.
+    /// True if its name starts with `prefix`.
     pub(super) fn is_named(&self, prefix: &str) -> bool {
-        let begins = |name: &String| name.starts_with(prefix);
-        begins(&self.mutant.name) || self.formerly.iter().any(begins)
+        self.mutant.name.starts_with(prefix)
     }
 }
 
@@ -45,27 +41,4 @@ pub(super) fn load(folder: &Path, hints: bool) -> Result<Vec<PatchFile>, String>
     }
     all.sort_by(|a, b| a.mutant.name.cmp(&b.mutant.name));
     Ok(all)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn former_names_resolve_and_are_unique() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("mutants");
-        let all = load(&folder, true).expect("the mutants of the workspace");
-        let named = |prefix: &str| {
-            let named = all.iter().filter(|file| file.is_named(prefix));
-            named.map(|file| file.mutant.name.as_str()).collect::<Vec<_>>()
-        };
-        assert_eq!(named("b02-vote-cleared-in-term"), ["vote-cleared-in-term"]);
-        assert_eq!(named("vote-cleared-in-term"), ["vote-cleared-in-term"]);
-        assert_eq!(named("b13"), ["median-of-even-groups", "median-of-even-groups-campaign"]);
-        assert_eq!(named("b99"), Vec::<&str>::new());
-        let mut names: Vec<&String> = all.iter().flat_map(|file| &file.formerly).collect();
-        names.extend(all.iter().map(|file| &file.mutant.name));
-        names.sort();
-        assert!(names.windows(2).all(|two| two[0] != two[1]), "one name, two mutants");
-    }
 }

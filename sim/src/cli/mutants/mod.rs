@@ -37,7 +37,7 @@ fn is_safe(mutant: &Mutant) -> bool {
 /// Inject known bugs and check that they are detected.
 #[derive(Args)]
 pub(crate) struct Mutants {
-    /// Select mutants by a prefix of their current or former name (default: all).
+    /// Select mutants by a prefix of their name (default: all).
     names: Vec<String>,
     /// Only check that every patch applies and that the tests it names exist. Builds nothing.
     #[arg(long)]

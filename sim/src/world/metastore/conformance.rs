@@ -33,7 +33,7 @@ impl World {
     /// At the end of a run, every member has the state of the model.
     pub(super) fn compare_all(&self) -> Verdict {
         for (at, node) in self.nodes.iter().enumerate() {
-            if node.is_held() || !self.is_member(at) {
+            if node.is_fenced() || !self.is_member(at) {
                 continue;
             }
             let Some(process) = node.process() else { continue };

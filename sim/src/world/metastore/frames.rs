@@ -148,7 +148,7 @@ impl World {
             saved: latest.saved.min(n.ground.last().index),
             snapshot: latest.snapshot.min(n.ground.last().index),
             first: latest.first.min(n.ground.last().index.next()),
-            corrupt: n.ground.holes().iter().copied().collect(),
+            corrupt: n.ground.corrupt().iter().copied().collect(),
             paused: n.paused,
             voter: self.suite.membership().voters.contains(&n.member),
             disk_hash: n.disk.trace_hash(),
@@ -157,7 +157,7 @@ impl World {
         let Some(process) = n.process() else { return stored };
         let status = process.replica.status(0);
         let role = match status.role {
-            _ if process.held => "fenced",
+            _ if process.fenced => "fenced",
             RoleKind::Follower if status.membership.learners.contains(&n.member) => "learner",
             role => role.as_str(),
         };

@@ -96,7 +96,7 @@ impl Script {
     pub(crate) fn take_snapshot(&mut self, node: usize) -> Result<bool, Violation> {
         let n = &mut self.world.nodes[node];
         let is_paused = n.paused;
-        let Some(process) = n.process_mut().filter(|it| !it.held && !is_paused) else {
+        let Some(process) = n.process_mut().filter(|it| !it.fenced && !is_paused) else {
             return Ok(false);
         };
         let status = process.replica.status(0);

@@ -9,6 +9,7 @@ pub(super) mod frames;
 mod manual_faults;
 mod measuring;
 mod mounts;
+mod on_demand;
 mod record;
 mod tampering;
 mod writeback;
@@ -26,12 +27,12 @@ use holdfast_consensus::job::{Call, Done};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::replica::ReplicaConfig;
 use holdfast_consensus::{Entry, Index, LogId, Micros, Ticket};
-use holdfast_fsm::guard::Claim;
-use holdfast_fsm::guard::inquiry::Question;
 use holdfast_fsm::records::{ResourceKind, Stamp};
 use holdfast_fsm::startup::{Directory, Member, Refusal};
 use holdfast_fsm::{MemoryShares, StoreOptions, Writeback};
 use holdfast_log::{HomeOptions, MemDisk};
+use holdfast_partitions::guard::Claim;
+use holdfast_partitions::guard::inquiry::Question;
 use std::collections::BTreeMap;
 
 /// The state of a run that is specific to the metadata store.
@@ -137,6 +138,9 @@ impl Subject for Metadata {
     fn on_open(world: &mut World, node: usize, process: &mut Process) -> Verdict {
         process.machine.act_as(world.subject.commands.builds.of(node, &world.nodes[node]));
         world.write_behind(node, &mut process.machine);
+        if world.has_snapshots_on_demand {
+            process.machine.allow_snapshots_on_demand();
+        }
         Ok(())
     }
 

@@ -230,4 +230,5 @@ fn a_store_survives_the_lab() {
         });
     let report = simulation.try_run().unwrap_or_else(|failure| panic!("{failure}"));
     assert!(report.retries > 0 && report.crashes > 0 && report.snapshots > 0, "{report}");
+    assert!(report.verdicts > 0, "{report:?}");
 }

@@ -88,6 +88,7 @@ where
 fn a_correct_upgrade_passes_and_the_gate_holds_the_new_command_back() {
     let report = upgrade::<New>().seeds(0..10).try_run().unwrap_or_else(|it| panic!("{it}"));
     assert!(report.upgrades > 10 && report.held_back > 0 && report.snapshots > 0, "{report}");
+    assert!(report.verdicts > 0, "{report:?}");
 }
 
 #[test]

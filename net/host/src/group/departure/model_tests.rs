@@ -181,9 +181,9 @@ impl Cluster {
                 Some(Plan::Clear(removal)) => {
                     attempt.cleared = self.clears(&removal, is_lost).then_some(*removal)
                 }
-                Some(Plan::Start { change, removes, .. }) if self.has_quorum(&change.to) => {
+                Some(Plan::Start { to, removes, .. }) if self.has_quorum(&to) => {
                     attempt.progress.started(removes);
-                    self.commit(change.to, is_lost);
+                    self.commit(*to, is_lost);
                 }
                 Some(Plan::Start { .. }) | None => return false,
             }
@@ -279,14 +279,14 @@ fn leader_status(
         not_ready: None,
         no_space: None,
         damaged: None,
-        held: None,
+        fenced: None,
     }
 }
 
 /// A peer that was empty when it sent its hello.
 fn connected(member: MemberId, name: &str) -> KnownPeer {
     let hello = samples::hello(name, member.0, 0);
-    KnownPeer { hello, understands: Capabilities::THIS_BUILD, settled: Index(0), connections: 1 }
+    KnownPeer { hello, capabilities: Capabilities::THIS_BUILD, settled: Index(0), connections: 1 }
 }
 
 fn check(voters: u64, operations: Vec<Operation>) {

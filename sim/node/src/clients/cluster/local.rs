@@ -172,7 +172,7 @@ fn gauges(node: &Node, it: &ReplicaStatus, streams: Option<&ReplicaStatus>, serv
         "holdfast_durable_log_index": it.durable.index, "holdfast_checkpoint_index": it.applied.durable.index,
         "holdfast_commit_index": it.commit, "etcd_server_proposals_committed_total": it.commit,
         "holdfast_last_applied_index": it.applied.last.index, "etcd_server_proposals_applied_total": it.applied.last.index,
-        "holdfast_disk_full": u8::from(it.no_space.is_some()), "holdfast_held": u8::from(it.held.is_some()),
+        "holdfast_disk_full": u8::from(it.no_space.is_some()), "holdfast_held": u8::from(it.fenced.is_some()),
         "etcd_server_is_learner": u8::from(it.membership.learners.contains(&it.member)),
     });
     let is_at_quota = node

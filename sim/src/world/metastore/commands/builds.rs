@@ -12,7 +12,7 @@ use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::{TYPE_OF_FIRST_RELEASE, may_use, to_be_known};
 use std::collections::BTreeMap;
 
-/// The newest entry type of each earlier build.
+/// The newest entry type of each earlier build. The types after these stand in for those of a future release.
 const OLDER: [u16; 5] =
     [TYPE_OF_FIRST_RELEASE, kind::ONCE, kind::EXPIRE, kind::CREATE_WHOLE_TOPIC, kind::REAP];
 
@@ -83,7 +83,7 @@ impl World {
         let (core, leaving) = (process.replica.core(), process.replica.core().leaving());
         let names = core.membership().1.names.iter().chain(&leaving);
         let members: Vec<_> = names.map(|(id, name)| (name.as_str(), announced(id))).collect();
-        let may = may_use(kind, &at.name, &members).is_ok();
+        let may = may_use(kind, &at.name, &members, TYPE_OF_FIRST_RELEASE).is_ok();
         if !may && !builds.older.is_empty() {
             self.summary.marks.insert(super::HELD_BACK);
             self.summary.marks.extend((kind == kind::MVCC).then_some("history-held-back"));

@@ -20,7 +20,13 @@ use std::collections::BTreeMap;
 
 /// The prefix of the reason for fencing a member that was rolled back. Its log is intact, so there
 /// is nothing to repair.
-pub const FORGOTTEN: &str = "others remember more of this member than its directory";
+const FORGOTTEN: &str = "others remember more of this member than its directory";
+
+/// True if a member is fenced because its directory was rolled back, and not because its log is corrupt. The reason is
+/// stored as text, and every release has started it with the same words.
+pub(crate) fn is_rollback(why: &str) -> bool {
+    why.starts_with(FORGOTTEN)
+}
 
 /// A peer's record of a member's term, vote and acknowledgements.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
@@ -37,11 +43,6 @@ pub struct PeerRecord {
     /// The last entry that it acknowledged in that term.
     pub acked: LogId,
 }
-
-/// The former name of [`PeerRecord`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PeerRecord`")]
-pub type Testimony = PeerRecord;
 
 impl PeerRecord {
     /// Describes what a member with this hard state and last entry has lost, compared with the
@@ -86,10 +87,6 @@ pub struct StateAtOpen {
     hard: HardState,
     last: LogId,
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StateAtOpen`")]
-pub type Past = StateAtOpen;
 
 impl StateAtOpen {
     /// Creates it from the recovered log state.
@@ -155,11 +152,6 @@ pub const fn acknowledged(message: &Message) -> Option<LogId> {
 /// This is not a witness in the Raft sense of a voter without data.
 #[derive(Clone, Debug, Default)]
 pub struct PeerRecords(BTreeMap<MemberId, PeerRecord>);
-
-/// The former name of [`PeerRecords`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PeerRecords`")]
-pub type Witness = PeerRecords;
 
 impl PeerRecords {
     /// Merges a record from a peer or from an earlier boot of this member.
