@@ -19,6 +19,15 @@
 //! | 60 | 4 | CRC-32C of bytes 0..60 and of the body |
 //!
 //! All numbers are little-endian.
+//!
+//! A message body consists of the length of the message header (u32), the message header in
+//! bincode, and the raw payloads (commands or a snapshot chunk). Raw payloads can be sliced out of
+//! the frame without copying. Entries do not carry an index; they are numbered consecutively after
+//! the message's `prev`.
+//!
+//! Two zeros in messages have a meaning. An empty append of round 0 is a commit notice, which gets
+//! no reply. A vote request of term 0 is an early request for the term after that of its last
+//! entry.
 
 mod hello;
 mod repair;

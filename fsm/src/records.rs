@@ -3,6 +3,36 @@
 //! All records are in one ordered map. A *full key* is the table's number (one byte) followed by
 //! the key within the table. Numbers in keys are big-endian, so that they sort numerically. With
 //! one map, a transaction copies pages of only one tree, however many tables it changes.
+//!
+//! # Reserved keys
+//!
+//! Holdfast stores its own state in the `kv` table, under the prefix `_holdfast/`.
+//!
+//! | key after `_holdfast/` | value |
+//! |---|---|
+//! | `access/state` | JSON: the administrators, the policy for unauthenticated clients, and the secret that members without a peer token share |
+//! | `access/users/NAME` | JSON: a user's id, password hash and roles |
+//! | `access/roles/NAME` | JSON: a role's grants |
+//! | `access/tokens/HASH` | JSON: a token, stored under its hash in hexadecimal |
+//! | `members` | JSON: the rules set by `holdfast cluster rules` |
+//! | `replaced` | JSON: the member id and wall-clock time of the last automatic replacement |
+//! | `removed` | JSON: the names and ids of the last 64 removed members |
+//! | `changes` | JSON: the membership changes that the leader is finishing, each with its member ids and its state epoch |
+//! | `former` | JSON: the members from before a restore or a recovery that are still expected, and those that have joined or were withdrawn in the given state epoch |
+//! | `partitions` | JSON: the nodes that are draining, the topics that a repair is bringing back, whether a rebalance is in progress, the members that `--rebalance-on-join` has served, the last state epoch in which no partition needed a repair, and volumes that an earlier release declared lost after an import |
+//! | `repairs/HASH` | JSON: the name of a partition, the placement whose copy its last repair has chosen, and the other copies that repairs have listed |
+//! | `imported` | left by an import with 0.1.3, and ignored |
+//! | `groups/NUMBER` | JSON: an additional Raft group's cluster id, recovery epoch, initial voters and participating nodes, and any node that is leaving |
+//! | `cleared/MEMBER` | in decimal, the index up to which this member needs no tombstones; read by entry type 1019 |
+//! | `brokers/record/NODE` | JSON: a broker's registration |
+//! | `brokers/lease/NODE` | a broker's lease: an empty value with a TTL |
+//! | `brokers/renewable/NODE` | an empty value that stays until the lease is released |
+//! | `remotes/head` | the salt; rewritten with every change to remotes or feeds |
+//! | `remotes/remote/NAME` | JSON: a remote |
+//! | `remotes/feed/NAME/HASH` | JSON: a feed |
+//! | `ttl/of/KEY` | the log time at which KEY expires, as 16 hexadecimal digits |
+//! | `ttl/at/TIME/KEY` | the expiry queue, ordered by that time |
+//! | `topics/`, `mvcc/`, `streams/` | see `records/details.rs`, `mvcc/layout.rs` and `records/streams.rs` |
 
 pub(crate) mod details;
 mod placement;

@@ -8,6 +8,9 @@
 //! same state gives the same bytes everywhere.
 //!
 //! The reader keeps at most one frame in memory and does not care where chunks are cut.
+//!
+//! A payload has at most 4 MiB. Without revision history, only a link from a topic with more than
+//! about 24,000 partitions exceeds that.
 
 use crate::header::{Header, HeaderFault};
 use crate::mvcc::REQUEST_BYTES_MAX;

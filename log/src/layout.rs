@@ -1,6 +1,30 @@
 //! The files and folders at the top of a data directory, and how each is treated.
 //!
 //! Temporary files, whose names end in `.tmp` or `.new`, have a row only if something must move or remove them.
+//!
+//! | path | content |
+//! |---|---|
+//! | `lock` | locked while the process runs |
+//! | `identity` | magic, version, length, bincode (name, member id, cluster id, epoch, state), CRC |
+//! | `formed` | exists once the member belongs to a cluster |
+//! | `held` | the reason why the member is fenced, if peers have shown that its log is an older copy |
+//! | `peers` | Text: the peers' last known addresses, builds and newest entry types, and the peer records. The file names its own inode number and birth time. In a copy of the file, only the records are used. A line `copied group N` names a group that was copied with the directory, and has not had its rollback check since. The records are valid in the cluster and recovery epoch that the file names. |
+//! | `promise` | Text: the longest lease that this member may have granted, in microseconds. Absent if it has never granted one. |
+//! | `access.json` | the API's listen address, the paths of the node's TLS files, and the local administrator secret, regenerated at each start |
+//! | `import.incomplete` | exists while an import is unfinished; no node starts on the directory |
+//! | `restored.json` | the source cluster of an `import` or `recover`; renamed after the check at the first start |
+//! | `expected-members.json` | On every node of a `restore`: the node's name, the members, and the fingerprint of the image. On the first member, also the nodes that it adds, which it records under `_holdfast/changes`. It is removed once the node runs in the restored cluster. |
+//! | `former-members.json` | the other members of the image and of the state that was set aside; recorded under `_holdfast/former`, and removed once none of them is expected |
+//! | `exported` | the cluster id and Unix time of the last export |
+//! | `source.json` | the name of `restored.json` after that check |
+//! | `before-recovery-N/` | the Raft state that `recover`, `restore` or `import` set aside, in the layout of a data directory; it has no store if its snapshot and log verified; never removed |
+//! | `recovery.json`, `recovery.image` | the record and the state of an unfinished `recover`; no node starts while the record exists |
+//! | `audit.jsonl`, `refused.jsonl` | the audit logs; the older half of each is in `*.old.jsonl` |
+//! | `log/` | segments (`FIRST_INDEX-UNIQUE_ID`), spare segments (`spare-N`, `spare-N.tmp`) and `newest` |
+//! | `snap/` | snapshots (`INDEX-TERM.snap`) and incomplete snapshots (`*.partial`); space for the next one (`next-N.spare`) |
+//! | `store/` | the metadata store (`meta.redb`, with a local summary of trimmed deletions), its replacement during a compaction or snapshot installation (`new.redb`), the block checksums of its last checkpoint (`summary`), reserved space (`reserve`), copies of slow exports (`export-N`), a marker that exists while the store is known to be corrupt (`untrusted`), and stores that were set aside (`stale-N.redb`) |
+//! | `groups/NUMBER/` | the files of an additional Raft group, such as the one for streams |
+//! | `data/` | partition storage: partition copies, cursors and trash |
 
 use Role::{Budgeted, Member, Node, Private, Restored, Waiting};
 

@@ -5,6 +5,9 @@
 //! chunk   length u32 (never 0), CRC u32 over offset, length and content, offset u64, content
 //! footer  0 u32, CRC u32 over the rest of the footer, total u64, chunks u64, CRC of all content u32
 //! ```
+//!
+//! The label contains the last entry, the log time, the configuration and its index, the group, the
+//! cluster id, the epoch, the digest and the newest entry type.
 
 mod space;
 

@@ -8,6 +8,34 @@
 //! The other flag bits will always be zero for existing types. A build that needs more flags must
 //! use new type numbers, so that an older build stops at the entry instead of misreading it. A
 //! known type with an unknown flag is undecodable, which is a response and not a fault.
+//!
+//! The request id makes the bytes of each request unique. A node that has lost track of a forwarded
+//! write can then recognise the write when it is applied, and does not send it twice. The state
+//! machine ignores the id.
+//!
+//! The module `kind` lists all types. These have a payload or a rule that their name does not tell:
+//!
+//! | type | command |
+//! |---|---|
+//! | 1013 | a command of type 1, 3 or 1010 to 1012 with an idempotency key |
+//! | 1014 | transaction: the comparisons, both branches, and the idempotency key if there is one |
+//! | 1015 | delete expired keys, each identified by the entry that wrote its value |
+//! | 1018 | create a topic with a schema or with settings that type 1 cannot express |
+//! | 1019 | remove tombstones: their minimum age and up to 128 stamps |
+//! | 1020 | a stream command; the metadata group has only the command that records the streams' group number |
+//! | 1021 | assign partition, with the owner's member id; it has no effect unless the applied configuration has that id under the owner's name |
+//! | 1022 | create a topic as type 1018 does, together with its link to a parent |
+//! | 1023 | revision history: enable, transaction, grant, renew, revoke, expire, compact or trim; a transaction is the list of its parts in preorder |
+//! | 1024 | a command of type 13, 1016 to 1018 or 1022, a change of compatibility or visibility timeout, and the versions and parent link of each topic whose schema was compared |
+//! | 1025 | the payload of type 1020, followed by the stream's `delete_acknowledged`; it has no effect in the metadata group, where older logs have it |
+//! | 1026 | the start of a move, and a flag: force it at once, or only rename the owner |
+//! | 1027 | a revision of etcd's API to continue above; `_holdfast/mvcc/skips` lists the index and revision of each such entry |
+//!
+//! Type 1024 has no effect if one of those topics has changed. Types 13, 1017, 1022 and 1024 have
+//! no effect if they omit a topic that needs a comparison.
+//!
+//! The payloads of types 1016 to 1018, 1020, 1022, 1024 and 1025 start with the digests of the
+//! `Idempotency-Key`, if the request had one.
 
 mod placement;
 

@@ -4,6 +4,19 @@
 //! that is down. The reports are no entries, because a member whose disk is full must be able to say so.
 //!
 //! Invariant: members that can exchange messages come to have the same table.
+//!
+//! The nodes that `holdfast serve` runs announce field 20 of the hello, and use its messages only
+//! to exchange budgets. The payload is `HFmember`, the format byte 1 and a bincode map from member
+//! id to these fields:
+//!
+//! | field | type | meaning |
+//! |---|---|---|
+//! | version | two u64 | the member's start counter, and how often this report has changed since that start; the higher version wins |
+//! | alone | u64 | the bytes that the member would have if no other program used its volume |
+//! | usable | u64 | the bytes that it has within its budget |
+//! | beside set-aside | u64 | the same, less the state that an operator has set aside |
+//! | cost | u64 | the bytes of disk that 256 bytes of its state take, in the store and in two snapshots |
+//! | low | bool | whether its disk cannot hold its reserve |
 
 use holdfast_consensus::codec::{self, CodecError};
 use holdfast_consensus::{MemberId, Membership};

@@ -3,6 +3,26 @@
 //! It is the magic, the version (`u32`), the [`Metadata`], from version 2 the [`Extension`], in version 3 the [`Types`],
 //! the application's state and a CRC-32C of everything before it (`u32`). Both integers are little-endian. An older
 //! version is written for as long as a member of an older release may need to install a snapshot.
+//!
+//! The checkpoint is `store/checkpoint` in the group's directory. A member writes
+//! `store/checkpoint.tmp`, syncs it, renames it and syncs the directory. Variable-size fields use
+//! postcard.
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 8 | magic `HFAPPSTA` |
+//! | 4 | format version: 3 with names; otherwise 1 while the newest entry type is below 256, and then 2 |
+//! | variable | term and index of the last applied entry, its log time, the digest, the newest entry type |
+//! | variable | the applied configuration (voters, outgoing voters, learners, names) and its index |
+//! | variable | the records of additional Raft groups, by group, and the index of their last change |
+//! | variable | from version 2: the remembered requests (id, expiry, hash of the command, result), the captured hash (optional), and whether the state is unchanged since it was hashed |
+//! | variable | in version 3: the schema (optional), the last entry that must not be replayed, and the index of the last capture |
+//! | variable | the application's state; in version 3, a *value* |
+//! | 4 | CRC-32C of all preceding bytes |
+//!
+//! A *schema* has the application's name, whether `App::NAME` set that name, a *fingerprint* (a
+//! hash of `VERSION` and of the types), and the checksums of the names in the command type. A
+//! *capture* is an entry at which every member hashes its state, for a later comparison.
 
 use crate::application::Application;
 use crate::cbor::{self, Encoder, Excerpts, inspect};

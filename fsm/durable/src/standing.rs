@@ -1,6 +1,9 @@
 //! What the comparisons have established about one member's state, and must outlast a restart.
 //!
 //! Each fact is a file beside the state, because it is not replicated. Earlier releases ignore these files.
+//!
+//! `store/unconfirmed` is empty, and exists while the member's state is an unconfirmed copy.
+//! `store/disputed` has the index of a dispute that has not ended, in decimal.
 
 use crate::checkpoint::{fault, make_directory};
 use holdfast_consensus::fault::StoreFault;

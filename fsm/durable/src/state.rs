@@ -1,4 +1,13 @@
 //! The replicated state, and how entries change it.
+//!
+//! The digest starts at zero. For each entry, and for each of its term, its index and the CRC-32C
+//! of its command (zero if it has none), the digest becomes `(digest XOR value) * (2^88 + 0x13b)`
+//! modulo 2^128. A comparison of 0.1.5 or older first adds the state's hash in the same way.
+//! `hash.rs` defines that hash.
+//!
+//! The state's *newest entry type* is the highest type that it has applied. For this purpose, types
+//! 4 and 5 count as 256. Types 3 and 6 to 10 count as the type in the first two bytes of their
+//! payload.
 
 use crate::application::Context;
 use crate::entry::{self, Initial, Operation, Request};

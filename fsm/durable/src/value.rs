@@ -4,6 +4,16 @@
 //!
 //! A value is stored with its names, as [CBOR](crate::cbor). Releases up to 0.1.3 know only the
 //! [positional encoding](crate::encoding). That and JSON are also the fallbacks for a type that CBOR cannot hold.
+//!
+//! The first byte of a value selects its encoding:
+//!
+//! | byte | followed by |
+//! |---|---|
+//! | 4 | a CBOR item; during an upgrade, also the byte ranges of the fields that hold their default |
+//! | 5 | a hash of the CBOR item (8 bytes), and the value in postcard |
+//! | 6 | the same hash, and the value in JSON; only if no other encoding reads the value back |
+//!
+//! In CBOR, structs, variants and tuples have an indefinite length. `cbor/mod.rs` lists the tags.
 
 use crate::cbor::{self, DEPTH_MAX, Encoder, Error, Result, inspect};
 use crate::defaults::{self, Defaults};

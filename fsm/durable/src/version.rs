@@ -3,6 +3,9 @@
 //! A member announces one number as its newest entry type. The high byte is the application's version plus one. The
 //! low byte is the number of variants of its command type, or zero if that is no enum of at most 255 variants. It
 //! protects an application that appends a command without a new version. Holdfast 0.1.2 announces zero.
+//!
+//! A member announces its build as `RELEASE+NAME.FINGERPRINT`, where NAME is the checksum of the
+//! application's name.
 
 use crate::protocol::Protocol;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};

@@ -2,6 +2,21 @@
 //!
 //! Each row is a [`KvValue`](crate::records::KvValue) whose `modified` is zero. No entry has that index, so a key that a
 //! client wrote before history was on cannot pass for one of them.
+//!
+//! Numbers in the keys are big-endian binary, with 4 bytes for a position and 8 otherwise.
+//!
+//! | key after `_holdfast/mvcc/` | value |
+//! |---|---|
+//! | `head` | the revision, the floor, the newest trimmed revision, the size of the changes, and the numbers of leases and rows |
+//! | `gaps` | the ranges of revisions that imports and recoveries have skipped |
+//! | `change/REVISION POSITION` | the log time; the key, its old row and its new row, each after its length; for a re-created key, the revision and position of its deletion |
+//! | `deleted/KEY` | the revision and position of the key's deletion |
+//! | `lease/ID` | the TTL, the expiry time, the last entry that attached a key, and the number and size of its keys |
+//! | `leased/ID KEY` | empty |
+//! | `due/TIME ID` | empty; the expiry queue |
+//!
+//! The row of a key that is written with history on has 28 more bytes after its value: the creation
+//! revision, the version, the lease and the position of its change.
 
 use super::{KeyValue, LeaseId, PREFIX, corrupt};
 use crate::records::TableId;

@@ -4,6 +4,17 @@
 //! They are stored in the `kv` table, under reserved keys that clients cannot access. The keys
 //! contain the topic's incarnation and state epoch, so a recreated topic inherits nothing from its
 //! predecessor.
+//!
+//! Entry types 1016 to 1018, 1022 and 1024 write these keys:
+//!
+//! | key after `_holdfast/topics/` | value |
+//! |---|---|
+//! | `INCARNATION.EPOCH/details` | the maximum record size, visibility, owner (name and id) and labels; the key's modification index is the topic's version |
+//! | `INCARNATION.EPOCH/policy` | the compatibility and the visibility timeout |
+//! | `INCARNATION.EPOCH/schemas` | the latest schema version and the total size of the topic's schemas |
+//! | `INCARNATION.EPOCH/schema/VERSION` | a schema document |
+//! | `schemas` | the total size of all schemas |
+//! | `grown` | its modification index is the last entry that added partitions to a topic |
 
 use super::{KvValue, Stamp, TableId, key};
 use bytes::Bytes;

@@ -5,6 +5,18 @@
 //!
 //! The keys of events and consumers contain the stream's incarnation. A recreated stream therefore
 //! inherits nothing from its predecessor, whose rows may not have been removed yet.
+//!
+//! Streams are stored in the `kv` table of their own group. Numbers in these keys are hexadecimal:
+//!
+//! | key after `_holdfast/streams/` | value |
+//! |---|---|
+//! | `named/NAME` | the incarnation, settings, version, last deleted version, size in bytes, consumer count, and position in the retention queue |
+//! | `INCARNATION/e/VERSION` | the version, log time, wall-clock time and event |
+//! | `INCARNATION/c/CONSUMER` | the last version that the consumer acknowledged |
+//! | `INCARNATION/acknowledged` | only with `delete_acknowledged`: the lowest cursor, or zero without consumers |
+//! | `due/TIME.INCARNATION` | the retention queue: the stream has events to delete from this log time on |
+//! | `incarnation` | the last incarnation that was issued |
+//! | `group` | in the metadata group only: the number of the streams' group |
 
 use super::{TableId, key};
 use bytes::Bytes;

@@ -10,6 +10,26 @@
 //! All numbers are little-endian. The CRC covers the segment id and the offset, so recycled bytes,
 //! misdirected writes and log bytes inside a command never verify. The chained CRC detects
 //! reordered or missing records, including across segments.
+//!
+//! The kinds are 1 batch, 2 entry, 3 truncate, 4 watermark, 5 base, 6 meta, 7 seal, 8 index and 9
+//! repair.
+//!
+//! | record | body |
+//! |---|---|
+//! | batch | Starts every synced batch; see the next table. The record's term field holds the current term. |
+//! | entry | A second CRC over only the term, index and content (4 bytes), a tag (1 byte: 0 blank, 1 command, 2 configuration), 3 zero bytes, the log time (8 bytes) and the payload. |
+//! | index | The side index (`side_index.rs`) for the preceding batches that are not indexed yet. It never shares a sector with them. |
+//! | repair | The same layout as the corrupt entry record that it replaces. |
+//!
+//! | offset | bytes | field of a batch record's body |
+//! |---|---|---|
+//! | 0 | 24 | the position known to be durable when the batch was issued: segment, offset, sequence number |
+//! | 24 | 8 | the id of the member that was voted for, or 0 |
+//! | 32 | 8 | the batch's length |
+//! | 40 | 8 | the highest sequence number in the batch |
+//! | 48 | 4 | the number of records after this one |
+//! | 52 | 4 | CRC-32C of the entries' CRCs |
+//! | 56 | 16 | term and index of the last entry before the batch |
 
 use crate::format::position::Position;
 use bytes::Bytes;

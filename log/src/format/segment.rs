@@ -1,4 +1,33 @@
 //! Segment headers, open segment files, and a scanner for their records.
+//!
+//! The first 4096 bytes contain the header, of which 224 bytes are used. The next 4096 bytes
+//! contain a second copy of the header. Batches follow, each aligned to 4096 bytes. A *copied tail*
+//! consists of records that recovery copied into this segment, because nothing showed that they had
+//! been synced.
+//!
+//! | offset | bytes | field |
+//! |---|---|---|
+//! | 0 | 8 | magic |
+//! | 8 | 4 | version |
+//! | 12 | 4 | header length, 224 |
+//! | 16 | 8 | unique id, a counter that orders the segments |
+//! | 24 | 8 | member id |
+//! | 32 | 8 | group |
+//! | 40 | 16 | cluster id |
+//! | 56 | 8 | recovery epoch |
+//! | 64 | 8 | first index |
+//! | 72 | 16 | term and index of the preceding entry |
+//! | 88 | 16 | end of the previous segment: unique id, offset |
+//! | 104 | 16 | for a copied tail: the source's unique id and offset |
+//! | 120 | 16 | for a copied tail: its end offset in this segment, and its last index |
+//! | 136 | 4 | CRC of the last record before this segment |
+//! | 140 | 4 | for a copied tail: CRC of its last record |
+//! | 144 | 8 | file length |
+//! | 152 | 8 | start counter of the process that created the segment |
+//! | 160 | 44 | copied from the previous segment's header: first index, preceding entry (term, index), and the end of its own predecessor (unique id, offset, CRC) |
+//! | 204 | 4 | 1 if the file was recycled from another segment, otherwise 0 |
+//! | 208 | 12 | zero |
+//! | 220 | 4 | CRC-32C of bytes 0..220 |
 
 use crate::disk::DiskFile;
 use crate::format::position::{BLOCK, BLOCK_BYTES, Position, align_up};

@@ -4,6 +4,20 @@
 //! The cipher is AES-256-GCM with a random nonce. HKDF-SHA256 derives its key from a line of the
 //! file and the cluster's salt. The credential's purpose is authenticated data, so it cannot be
 //! decrypted for another address.
+//!
+//! The `sealed` field of a remote has three parts:
+//!
+//! | field | value |
+//! |---|---|
+//! | `key` | the id of the encryption key: four bytes in hexadecimal |
+//! | `nonce` | 12 random bytes, in Base64 |
+//! | `text` | the credential encrypted with AES-256-GCM, followed by the authentication tag, in Base64 |
+//!
+//! The associated data is the remote's name, URL and user, joined by line feeds.
+//!
+//! The AES key and the key id are derived with HKDF-SHA256 from one line of the key file, using the
+//! text of the cluster's salt. The info string is `holdfast remote credential` for the AES key and
+//! `holdfast remote key name` for the key id.
 
 use crate::text::read_text;
 use crate::text::tidy;

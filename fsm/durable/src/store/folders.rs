@@ -8,6 +8,8 @@
 //!
 //! The file `rewrite` exists while the live database may have writes that the device lacks. A temporary database is in
 //! `scratch-NAME`.
+//!
+//! A recovery works on a copy in `preview`.
 
 use super::Directory;
 use super::settings::StoreSettings;

@@ -1,4 +1,7 @@
 //! The hash of a database, for the comparison of the members.
+//!
+//! The hash of the state has the length of the export in its upper 32 bits, and its CRC-32C in the
+//! lower ones.
 
 use super::Store;
 use super::stream::{self, Check};

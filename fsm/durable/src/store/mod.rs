@@ -1,4 +1,7 @@
 //! A state in your own database. The `holdfast` crate exports these items.
+//!
+//! A store uses the same entries and results as an application in memory. Its initial state is the
+//! value `{"holdfast_store": "Database"}`.
 
 pub(crate) mod backup;
 mod check;

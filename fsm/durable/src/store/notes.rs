@@ -5,6 +5,9 @@
 //! new requests and expired ones touch only the two ends of the table.
 //!
 //! Invariant: the notes change only in the transaction of the entries that they describe.
+//!
+//! The id in a request's key has 16 bytes. The value of that note is the expiry, the hash of the
+//! command and the result.
 
 use super::stream::Header;
 use super::{Note, OnDisk, Result, Store};

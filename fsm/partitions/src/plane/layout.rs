@@ -1,4 +1,31 @@
 //! The paths within the partition storage.
+//!
+//! | path under `data/` | content |
+//! |---|---|
+//! | `volume` | the cluster, node and volume id that the directory belongs to |
+//! | `inventory` | for each state epoch, the newest placement that has had a directory; the placements inherited in a restore; earlier owners |
+//! | `history/TOPIC-N-PLACEMENT` | whether a copy was opened for clients, the placement that it came from or may have moved to, its last forced move, and the state epoch; absent for a first placement that never moved |
+//! | `topics/PLACE/stamp` | the volume, topic, partition and placement; written before the first record, in the same directory as the records |
+//! | `topics/PLACE/closed` | the record count as text; written by the broker after its last write |
+//! | `topics/PLACE/in-use` | empty; written by an embedded broker's node before it accepts the first record |
+//! | `topics/PLACE/cursor-CHILD` | the attachment, the parent and the next record |
+//! | `trash/PLACE`, `trash/PLACE.reason` | a deleted directory, and the claim, proof, count and content recorded for it |
+//! | `trash/note-N.reason` | a note about a replaced cursor or discarded records |
+//! | `tmp/` | directories that are being created or deleted; emptied at every open |
+//!
+//! `closed` is text, and `in-use` is empty. The other small files have the checksummed layout of
+//! `files.rs`.
+//!
+//! PLACE is `INCARNATION-EPOCH.GROUP-pPARTITION-mMOVE.EPOCH-name`:
+//!
+//! | part | meaning |
+//! |---|---|
+//! | `INCARNATION-EPOCH.GROUP` | the index, state epoch and Raft group of the entry that created the topic, in hexadecimal |
+//! | `PARTITION` | the partition's number, in decimal |
+//! | `MOVE.EPOCH` | the index and state epoch of the *placement*, the entry that assigned the partition to this node, in hexadecimal |
+//! | `name` | the topic's name, lowercased and truncated; only a hint for operators |
+//!
+//! The numbers alone identify a copy, even on a case-insensitive file system.
 
 use crate::stamp::{CopyStamp, Stamp};
 use std::fmt;

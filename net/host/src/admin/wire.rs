@@ -1,4 +1,19 @@
 //! The payload of an administrative message. Variants may only be appended, and sent only to a member that knows them.
+//!
+//! Embedded hosts that announce field 20 of the hello exchange these in the `question` field of a
+//! *confirm* message. Its ticket is 0, so no reply is expected. The payload is `HFmember` and a
+//! bincode enum:
+//!
+//! - 0, a request: id (u64), operation (join, join as learner, remove, replace, transfer), name,
+//!   term, timeout in ms (u32).
+//! - 1, a response: the id, and `Ok` (configuration index, whether it changed) or `Err`: incomplete
+//!   (text), rejected (text), too old (required entry type).
+//! - 2, a question: id (u64), and either an entry that the receiver should decode or the index of a
+//!   trial of the migrations.
+//! - 3, an answer: the id, and the result of decoding, the result of the trial, or that the index
+//!   is not applied yet.
+//!
+//! Such a payload has at most 2 MiB.
 
 use crate::question::{Answer, Question};
 use holdfast_consensus::{Index, Term};
