@@ -1,5 +1,5 @@
 //! Scenarios from the Raft paper and dissertation, written as `.run` scripts and executed on the
-//! real core. The book describes the script language, and `runs/sentences.rs` implements it.
+//! real core. `runs/README.md` describes the script language, and `runs/sentences.rs` implements it.
 
 #[path = "runs/cluster.rs"]
 mod cluster;

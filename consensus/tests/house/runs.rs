@@ -1,11 +1,11 @@
-//! The page about the Raft papers names every run, and every test that it names exists.
+//! The index of the runs names every run, and every test that it names exists.
 
 use super::source::Source;
 use super::{read, root, workspace};
 use std::collections::BTreeSet;
 use std::fs;
 
-const PAGE: &str = "book/src/runs.md";
+const PAGE: &str = "consensus/tests/runs/README.md";
 
 /// Names of the functions marked `#[test]`, `#[tokio::test]` and the like.
 fn tests(source: &Source) -> BTreeSet<&str> {

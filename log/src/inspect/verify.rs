@@ -38,7 +38,7 @@ pub struct SegmentInfo {
     /// `ok`, `torn` (harmless invalid bytes after the end), `superseded` (the next start removes
     /// it), `damaged`, `missing`, or `unknown` if corruption elsewhere hides it.
     pub state: &'static str,
-    /// The matching row of the segment table in the book's chapter on log recovery.
+    /// The matching row of the segment table in `recovery/tables.md`.
     pub row: &'static str,
 }
 
@@ -51,7 +51,7 @@ pub struct DamageInfo {
     pub offset: u64,
     /// Where it ends, in bytes.
     pub end: u64,
-    /// The matching row of the record table in the book's chapter on log recovery.
+    /// The matching row of the record table in `recovery/tables.md`.
     pub row: &'static str,
     /// The entry that was stored there, if its identity is known.
     pub entry: Option<LogId>,

@@ -173,7 +173,7 @@ fn segment_rules_are_safe() {
     }
 }
 
-/// The tables as the book prints them.
+/// The tables as `tables.md` prints them.
 fn markdown_tables() -> String {
     let mut text = String::from(
         "| row | durability | read result | preceding | side index | later hard state | verdict | why |\n|---|---|---|---|---|---|---|---|\n",
@@ -220,10 +220,10 @@ fn words(name: &str) -> String {
 
 #[test]
 fn book_tables_match_the_rules() {
-    let page = include_str!("../../../book/src/recovery.md");
+    let page = include_str!("tables.md");
     assert!(
         page.contains(&markdown_tables()),
-        "book/src/recovery.md must contain these tables:\n{}",
+        "log/src/recovery/tables.md must contain these tables:\n{}",
         markdown_tables()
     );
 }
