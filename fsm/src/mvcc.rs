@@ -8,6 +8,10 @@
 //! - `trimmed < floor <= revision`, and every change after `trimmed` has its row.
 //! - An absent key has a deletion marker exactly if the row of its last change exists.
 //! - A key is listed under a lease exactly if its current record names that lease.
+//!
+//! An entry that writes a key twice records its net change. A change wakes only the streams that
+//! watch keys around it. An index of versions by key would make old reads faster, but each write
+//! would then change a second random page.
 
 pub mod describe;
 mod evaluate;

@@ -8,6 +8,10 @@
 //!
 //! A lag in entries would be a poor measure: ten thousand entries take moments on a fast link and
 //! minutes on a slow one.
+//!
+//! A round is short if it takes at most the longest configured election timeout, plus twice the
+//! time that a commit takes. Members therefore keep up in a cluster that is slow as a whole. In an
+//! idle cluster, every responsive member that has all entries keeps up.
 
 use super::leader::Leader;
 use super::shared::Shared;

@@ -22,6 +22,19 @@
 //! *read lease* lets a leader serve reads without a heartbeat. A member that grants one does not
 //! acknowledge a later leader's entries until it ends. Leases therefore never delay an election,
 //! only the next leader's first commit.
+//!
+//! An *early request* is a RequestVote that leaves before the candidate's own vote is durable (step
+//! 4). If the candidate crashes before that sync, it may campaign for the same term again, and
+//! count a vote that was granted to its earlier request. That vote is valid only if the candidate
+//! still has the whole log that the request described.
+//!
+//! A candidate therefore sends an early request only if its log is durable and ends in the previous
+//! term. A crash removes nothing from a durable log. Any leader of the previous term has that whole
+//! log, and so replaces none of it. In other cases, such as after a split vote, the candidate syncs
+//! its vote first.
+//!
+//! A member repeats its pre-vote request every heartbeat interval, because each voter rejects the
+//! request until it has noticed the leader's failure itself.
 
 use super::Core;
 use super::deferred::DeferredReply;

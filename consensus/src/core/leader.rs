@@ -19,6 +19,21 @@
 //! - A *lease grant* is a member's guarantee to a leader not to acknowledge a later leader's
 //!   entries for some time. With grants from a quorum, the leader serves reads without a heartbeat.
 //! - A *ticket* identifies a client's request, and an entry's *weight* is its size in memory.
+//!
+//! A leader steps down (`StepDown`) if it sees a higher term, is no longer a voter, or finds a
+//! corrupt entry in its log. It also steps down if a write to its log fails or finds no space,
+//! because followers may already have the entries that it could not store. Three further cases
+//! depend on timing:
+//!
+//! - **It loses its quorum.** No majority has responded for an election timeout (**check-quorum**).
+//! - **Its disk stalls, and another voter does better.** A write has taken longer than the election
+//!   timeout, and either far longer than recent writes or two seconds. Another voter has also made
+//!   its entries durable in a quarter of that time. The leader then asks the most up-to-date voter
+//!   to campaign immediately. Without that evidence it stays, because a successor would be as slow.
+//! - **Its heartbeats arrive but its entries do not.** This happens on a tunnel that drops large
+//!   packets, for example. After a majority has missed the entries for about two seconds, or longer
+//!   for large entries, the leader asks another voter to campaign. The old leader postpones its own
+//!   next campaign, so that it does not win again.
 
 use super::Core;
 use super::latency::Stopwatch;

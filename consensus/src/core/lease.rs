@@ -29,6 +29,9 @@
 //!
 //! A member that has leases turned off grants none and is not counted. If it becomes the leader,
 //! the other members still honour their grants.
+//!
+//! A grant also ends once a new leader has committed an entry, because that commit shows that the
+//! old lease has ended. A leader without enough grants falls back to ReadIndex.
 
 use super::Core;
 use super::leader::Leader;

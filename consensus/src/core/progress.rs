@@ -2,6 +2,15 @@
 //!
 //! Appends are batched and pipelined (dissertation 10.2.2), within a window of bytes and messages.
 //! The states probe, replicate and snapshot correspond to those of etcd/raft.
+//!
+//! After a rejection, the leader backs off a whole term at a time. A heartbeat can overtake entries
+//! on a slow link, so a rejected heartbeat does not show that they were lost. The leader resends
+//! the entries only if the follower rejects a message that was queued after them on the same
+//! connection.
+//!
+//! If no append carries a new commit index, the leader sends a *commit notice* after the entries in
+//! flight. A notice passes the same consistency check as an append, and gets no reply. If a notice
+//! is lost, the next heartbeat carries the commit index.
 
 use super::catch_up::CatchUp;
 use super::latency::Stopwatch;

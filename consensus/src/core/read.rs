@@ -10,6 +10,10 @@
 //!   extension. The reader sends that request after the read began, and only to the leader of its
 //!   current term. The receiver has therefore led the reader's term, and cannot be in an earlier one
 //!   now. So the request needs no term, and those of older builds count too.
+//!
+//! At most four rounds are in flight, and further reads share the next one. If the reader and the
+//! leader form a quorum, the leader responds immediately, provided that it has committed an entry
+//! of its term. A learner's request does not count.
 
 use super::shared::Shared;
 use crate::fault::Refusal;

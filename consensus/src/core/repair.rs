@@ -15,6 +15,21 @@
 //! - A member that has lost its state and its snapshot requests a snapshot in the same way. Its log
 //!   is intact, so it still votes and acknowledges entries. If that log is the longest, it leads just
 //!   long enough to replicate it to a member that has a state.
+//!
+//! The member asks the other members in turn. It also asks any node that has sent it a message,
+//! because the corrupt entry may be the one that lists the members. After an election timeout
+//! without a reply, the member asks the next peer. A reply that arrives later still repairs the
+//! entry.
+//!
+//! If the peers have compacted the entry, the member needs a snapshot instead, which the leader
+//! normally sends. But the member does not campaign, and does not vote for a candidate whose log is
+//! older than its own. If its log is the newest and an election needs its vote, there is no leader
+//! until it is repaired. A peer that knows no leader therefore responds to the repair request with
+//! its own snapshot.
+//!
+//! Before the member accepts such a snapshot, it raises its term to the sender's. The snapshot
+//! contains committed entries, which only leaders from the sender's term onwards are certain to
+//! have (5.4.3). With the raised term, the member rejects any earlier leader that is still running.
 
 use super::Core;
 use super::progress::SendContext;

@@ -2,6 +2,10 @@
 //!
 //! The core accepts the offer and later resets the log. In between, the replica driver receives and
 //! verifies the chunks.
+//!
+//! The reset first checks that the snapshot is still ahead of the replica, and records its last
+//! entry as the new base of the log. Later entries are kept only if the log contains that exact
+//! entry. Acknowledgements wait until the new base is durable.
 
 use super::Core;
 use super::role::Role;

@@ -12,6 +12,23 @@
 //!
 //! Invariant: the timeouts grow only on evidence that they are too short. A failed pre-vote starts no
 //! term, so a partition does not lengthen them.
+//!
+//! The events and their effects are these:
+//!
+//! | event | the timeouts |
+//! |---|---|
+//! | A term ends after at least one timeout, and has committed nothing. | double, up to 128 times the configured ones |
+//! | A term commits its first entry. | fall to what that term has needed |
+//! | For ten timeouts, the leader was never silent for half of the shortest one. | are halved |
+//!
+//! An election timer does not run while the member's own vote is syncing, whether it is the
+//! candidate or a voter. A candidate also allows the voters as much time for their sync as its own
+//! disk needs. If it waits longer than the configured timeout, it repeats its request, in case that
+//! was lost.
+//!
+//! On slow links, candidates often split the vote again. Once its timeouts have grown, a failed
+//! candidate therefore gives way for one timeout to a pre-vote with a newer log, or with the same
+//! log and a lower member id.
 
 use crate::io::CoreConfig;
 use crate::types::Micros;

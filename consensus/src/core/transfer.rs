@@ -5,6 +5,18 @@
 //! an election timeout, the leader aborts the transfer and resumes.
 //!
 //! Invariant: a requested transfer blocks proposals only once its target keeps up (`catch_up.rs`).
+//!
+//! A leader starts a transfer automatically when it shuts down, when its disk is full, and when it
+//! finds corruption in its own log.
+//!
+//! A leader also offers a transfer if it has been unable to apply committed entries for two
+//! seconds, or for an election timeout if that is longer. A voter declines any transfer if it has
+//! itself been unable to apply entries for half of that time. Otherwise an entry that is slow on
+//! every member would pass leadership from one member to the next.
+//!
+//! A leader that applies again stops repeating its offer. It still waits for the transfer to end,
+//! because the voter may be campaigning already. A leader that has offered a transfer serves no
+//! lease reads for the rest of its term, even if the voter declines.
 
 use super::Core;
 use super::leader::Leader;

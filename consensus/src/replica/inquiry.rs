@@ -13,6 +13,18 @@
 //!
 //! Invariant (at most once): a command is forwarded again only after the process that was to append
 //! it has used up its ticket. A restarted process never leads the same term again.
+//!
+//! The first inquiry leaves if there is no response within 50 to 100 ms. The sender repeats it at
+//! growing intervals of up to half a second. The leader keeps the newest 1 MiB of responses for
+//! each follower.
+//!
+//! A member that has restarted does not know its earlier tickets, so its rejection of an inquiry
+//! allows no retry. The follower then looks for a command with a request id among the entries that
+//! it applies, and forwards it again once it has applied an entry of a later term. The outcome of
+//! any other command is unknown.
+//!
+//! The leader treats a ticket as used once it has seen 4,096 later ones of that follower. A lost
+//! write that so many others overtake waits for its timeout.
 
 use super::Replica;
 use super::calls::{CallState, LEADER_RETRY, ticket};

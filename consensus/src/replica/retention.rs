@@ -6,6 +6,23 @@
 //! does. That much of the newest log stays for lagging followers. A disk budget can lower the limit.
 //! With snapshots on demand, a checkpoint takes the place of the snapshot.
 //! Sizes are those of whole segments, because padding can far exceed small entries.
+//!
+//! | trigger | a standing snapshot is due when |
+//! |---|---|
+//! | entry count | `snapshot_entries` entries have been applied since the last snapshot. If that setting is absent, the count is 8,192, and the entries must also be as large as the state or fill their share of memory. |
+//! | log size | The log since the last snapshot has reached the log limit. |
+//! | low disk space | Less than twice the log limit is free, and a snapshot would release enough log to be worth writing. |
+//! | smaller state | The state has shrunk well below the last snapshot, and the store is idle or short of space. |
+//! | corruption | The last snapshot is unreadable. |
+//!
+//! After a snapshot, a cooldown postpones the next one, unless the log grows too large meanwhile.
+//! The members use different cooldowns, so that a quorum is rarely busy with snapshots at the same
+//! time.
+//!
+//! With snapshots on demand, the log may take the space that the disk budget sets aside for a
+//! second snapshot while a follower catches up. A follower whose link is faster than the log grows
+//! therefore catches up at any fill up to the quota. If the log passes a snapshot all the same, the
+//! leader aborts its transfer and writes a new one.
 
 use super::{Replica, ReplicaConfig};
 use crate::traits::{LogReader, LogSpace, LogStore, StateMachine};

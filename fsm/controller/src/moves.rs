@@ -8,6 +8,10 @@
 //! target node completes the move of an empty partition.
 //!
 //! After a restore or a recovery, the [gate](crate::move_gate) holds these moves back.
+//!
+//! A move takes two entries: one sets the target, and one changes the owner. If the target is
+//! unreachable for 30 seconds, the leader chooses another target. Drain and rebalance requests are
+//! replicated, so the next leader continues them.
 
 use crate::duty::answer;
 use crate::ownership::{Ownership, eligible};

@@ -4,6 +4,12 @@
 //! deposed leader is harmless, because the store rejects an assignment if the partition has an owner
 //! or the topic is another incarnation. Under [`Rules::check_owners`] it also rejects an owner that is
 //! no longer a member.
+//!
+//! The leader assigns each unowned partition to the eligible voter that has the fewest partitions.
+//! A voter is eligible if it has responded recently, is not being drained, and has no dead broker.
+//! If a child topic is kept apart from its parent, the leader assigns the child's partition only
+//! after the parent's assignment has committed. Otherwise two successive leaders could put both
+//! partitions on one node.
 
 use crate::duty::answer;
 use crate::moves::partition_ref;

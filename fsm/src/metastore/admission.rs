@@ -2,6 +2,9 @@
 //! command, so applying entries does not depend on any disk.
 //!
 //! The leader's Raft thread calls all of this but [`exempt`], which alone reads the store's file.
+//!
+//! At the quota, only growth is rejected, so the leader looks up the value that a command replaces.
+//! The lookup runs on another thread, and later commands wait behind it.
 
 use crate::View;
 use crate::command::{Envelope, kind};

@@ -1,6 +1,22 @@
 //! Decides when the overlay is written to the file, and bounds its size.
 //!
 //! Invariant: `durable` rises only after the last sync of its checkpoint has succeeded.
+//!
+//! A checkpoint starts before any operation that depends on the store's durability, and at the
+//! first of these triggers:
+//!
+//! | trigger | normally | with 100,000 to two million rows |
+//! |---|---|---|
+//! | time since the first change | 5 s | longer as more rows change, up to 270 s |
+//! | size of the applied entries | 64 MiB, or 8 MiB for streams | more as more rows change, up to 256 MiB |
+//! | changes in the overlay | at most 3/4 of its limit | 3/4 of its limit |
+//! | removed rows | 12,288 | 12,288 |
+//!
+//! With 100,000 rows or more, a checkpoint rewrites a page for nearly every change. Waiting longer
+//! lets more changes share a page, which saves writes. The longer wait ends after 750,000 entries,
+//! to bound the time of a restart.
+//!
+//! A graceful stop takes a checkpoint first, unless that would write more than 16 MiB.
 
 use super::Metastore;
 use crate::memory::MemoryShares;

@@ -5,6 +5,17 @@
 //!
 //! Until then the file stays in place, and an empty store in memory *stands in* for it. That makes the driver restore a
 //! snapshot, replay the log or ask its peers. Each reopen verifies the file again, and resumes on it if it passes.
+//!
+//! A failed read is not corruption: the store reopens, and verifies every page. The member does not
+//! resume on a file if a majority has contradicted its state, or if redb has panicked on it.
+//!
+//! After a failed sync, the kernel may hold pages that are not on the disk. The store is then
+//! rebuilt from a standing snapshot, if that verifies. Otherwise its whole file is written again,
+//! and verified as after a power loss.
+//!
+//! The newest corrupt file is kept for inspection until its space is needed. A corrupt file is
+//! emptied only after the snapshot and the log have been read in full, and have proved to contain
+//! its state.
 
 use super::{Metastore, list_store_dir, remove, store_exists};
 use crate::complete_copy::{has_complete_copy, verify_copy};

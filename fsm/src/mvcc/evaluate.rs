@@ -1,4 +1,6 @@
 //! Computes the response and the writes of a transaction without changing the state, so a rejection needs no undo.
+//!
+//! Read-only transactions use the same evaluator, and need no entry.
 
 use super::layout::{ChangeId, Head, Version};
 use super::query::Response;

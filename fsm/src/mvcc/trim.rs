@@ -1,6 +1,10 @@
 //! Raises the floor and removes old changes, in steps of bounded size.
 //!
 //! Invariant: only changes below the floor are removed. A change at the floor keeps its event and its previous record.
+//!
+//! Compaction only raises the floor. The leader then proposes *trim* entries, each of which removes
+//! up to 1,024 of the oldest rows. After a client's compaction, rows stay for 10 more seconds, so
+//! that open watchers can finish reading them.
 
 use super::layout::{ChangeId, Head, Section};
 use super::source::Source;

@@ -7,6 +7,10 @@
 //! - A durable commit contains exactly the changes up to the entry in its header. Rows of the active layer therefore
 //!   reach the file only while no checkpoint is in progress.
 //! - A row leaves the overlay at the same instant at which readers get a transaction that contains it.
+//!
+//! A separate thread writes the frozen rows in key order, and ends with a durable commit. It also
+//! syncs every 4 MiB, so that no long sync delays the log on the same disk. If the rows add many
+//! keys to a range, it rebuilds that range with full pages.
 
 use super::file::Transaction;
 use super::overlay::Layer;

@@ -3,6 +3,16 @@
 //! redb copies and hashes a page for each changed row, although the log has already made the change durable. Entries
 //! are therefore applied to an ordered map in memory, which every read consults before the file. A checkpoint writes
 //! the map to the file in key order, so a page is written once for all of its changes.
+//!
+//! For example, the file holds `a=1` as of entry 100. Entries 101 and 102 set `a=2` and `a=3`,
+//! which leaves one row in the overlay. A checkpoint freezes that row and writes it once, while
+//! entry 103 puts `a=4` into a new layer. Reads see `a=4`. After `kill -9`, the replica replays
+//! entry 103 if the checkpoint had completed, and otherwise all three.
+//!
+//! The overlay has a size **limit**. Near it, applying slows to the pace of the checkpoint, and at
+//! the limit it waits. The limit is 48 MiB for a small state. It grows with the state, up to 256
+//! MiB, so that more changes share a page of the file. Above two million rows it drops to 8 MiB,
+//! because a restart would read a page for nearly every change that it replays.
 
 mod gaps;
 mod layer;

@@ -4,6 +4,12 @@
 //! disk is full, is *low*. It still applies entries, but its clients must not add data. With snapshots on demand, a
 //! group holds more than the smallest ballast only while free space is short. It also needs only one snapshot, so its
 //! log may borrow the space of the second while a follower catches up.
+//!
+//! With snapshots on demand, a backup leaves the space for a peer's snapshot. A compaction may take
+//! that too, and the peer then waits for it to end.
+//!
+//! The ballast follows the size of the last checkpoint. While the free space is at least four times
+//! the state, the space reserved for a snapshot covers only the live data and 8 MiB of history.
 
 mod spool;
 

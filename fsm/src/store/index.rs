@@ -5,6 +5,9 @@
 //! it. It is only a cache: it is bounded, it is never stored, and no entry is applied from it.
 //!
 //! Invariant: each span of a [`Reader`] lists exactly the visible keys of that state within its bounds.
+//!
+//! A range is large above about 1 MiB or 1,024 keys. If it has more keys than fit into the index's
+//! share of memory, reads scan the file for the rest.
 
 use super::Store;
 use crate::digest::record_hash;

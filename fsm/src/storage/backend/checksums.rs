@@ -1,6 +1,11 @@
 //! A checksum in memory for each block of the store's file, because redb verifies none of its own on ordinary reads.
 //!
 //! Invariant: a page that is read has the content that it had when the file was verified, or that was written since.
+//!
+//! The checksums take 1 MiB of memory per GiB of the file. A scrub reads the file from the device,
+//! past redb's cache and the kernel's, and compares each block with its checksum. It runs every
+//! hour. With snapshots on demand, it also runs whenever the applied entries are as large as the
+//! state or the log's share. So it finds a flipped bit while the peers are still intact.
 
 use super::unreadable;
 use holdfast_log::disk::DiskFile;

@@ -10,6 +10,14 @@
 //!
 //! Invariant: the shares fit into the budget at any density of pages. A compaction, an export, a rebuild or a state that
 //! is set aside borrows the space of one snapshot. With snapshots on demand, so does the log for a follower that catches up.
+//!
+//! Each log has six fixed segments. Below 768 MiB, the default segment shrinks until six take at
+//! most an eighth. The log's share is larger while the state is small, and overrides
+//! `kept_entries`. Each snapshot gets an extra 1/32 for growth. Of 10 GiB, the fixed segments take
+//! 96 MiB, the log and the checkpoints 423 MiB each, and the state 9,299 MiB.
+//!
+//! Until a node has measured the store's pages, it assumes that they are half empty. A byte of
+//! state then takes two bytes in the store and one in each snapshot.
 
 /// Each log has an active segment, two spares and two more that are sealed or kept for reuse. Its share is rounded up.
 pub(super) const FIXED_SEGMENTS: u64 = 6;
