@@ -19,6 +19,15 @@
 //! | `testbed` | the same executor and network under the control of an ordinary test |
 //!
 //! This crate has no stable interface.
+//!
+//! To keep runs deterministic, write `biased;` in every `select!`, and read the time from
+//! `holdfast_env::clock`. Do not let the futures in a `FuturesUnordered` wait on a `watch` channel,
+//! because tokio wakes its receivers in random order. There is no tokio runtime, so code that uses
+//! tokio's timers or sockets directly panics.
+//!
+//! The grammar in `sim/src/generator` generates the calls. Their arguments come from the model's
+//! state, or lie just inside or just outside the caller's grants. A test fails if a method of
+//! `Service` has no generator; to add one, implement `Call` in `clients`.
 #![forbid(unsafe_code)]
 
 mod check;

@@ -1,5 +1,9 @@
 //! Delays a task at a wait inside its operation, and meanwhile generates what could outdate its knowledge: a conflicting
 //! call, a change of rights, a membership change or a fault.
+//!
+//! Two seeds in three delay tasks: after a barrier, before a proposal and before its outcome. Each
+//! seed also has one fault for these moments: an election, the return of the same leader in a later
+//! term, a stop of the process, or a proposal that commits after its timeout.
 
 use crate::check::quorum::{published, truth};
 use crate::clients::operator::{Command, voters};

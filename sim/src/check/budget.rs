@@ -1,5 +1,11 @@
 //! The step and memory budget of a run. A livelock stops virtual time or floods the event queue, so
 //! the progress checker would never see it. The budget turns it into a reported failure.
+//!
+//! A run may handle 50,000 events per 100 ms of virtual time and 20 million in all. It may have
+//! 200,000 waiting events and 1 GiB of files. A loop within a single step never returns to the
+//! simulator, so on Linux a watchdog also limits each run to 60 s of processor time and 512 MiB of
+//! additional memory. The watchdog ends the whole campaign and reports only that seed, without a
+//! tape.
 
 use super::{Verdict, Violation};
 use holdfast_consensus::Micros;

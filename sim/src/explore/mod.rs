@@ -34,6 +34,9 @@
 //! probability of a collision is 10^-20). Initial voters are symmetric, as are learners and new
 //! nodes, so they are numbered in the order in which they first act or are named. They differ only
 //! in the order of a leader's rounds and in its choice between equally up-to-date transfer targets.
+//!
+//! With membership changes, a vote request is also dropped once its election is over. A transfer
+//! does not time out while the leader that started it remains leader.
 
 mod catalog;
 mod cell;

@@ -4,6 +4,23 @@
 //! The bound follows from the settings and the injected delays, never from the product's constants. It counts the
 //! delays of the fastest majority, those of the member that takes the write, and the links of the leader. Each counts
 //! from the moment at which it first mattered, because the timeouts that it has lengthened shrink only slowly.
+//!
+//! In the plan `slowness`, each write must succeed within 8 election timeouts plus 60 times the
+//! delay, plus the duration of read leases. The delay is the cluster's usual latency plus the
+//! longest of these:
+//!
+//! - the delay of the slowest member of the fastest majority, in each configuration that a commit
+//!   has needed;
+//! - the delay of the links of any member that has led;
+//! - the delay of the member that takes the write.
+//!
+//! A slow minority therefore adds nothing, unless it leads over slow links. A write may fail and be
+//! repeated only if the leader or the term changes, so a forwarded write must survive a reset. The
+//! command may fail or stay unfinished during the faults, but a membership change must complete
+//! after them.
+//!
+//! The bound has no term for the size of the state, so these seeds have a small state and send no
+//! snapshots.
 
 use super::ensure;
 use super::quorum::SAMPLE_EVERY;

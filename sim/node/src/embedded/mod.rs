@@ -1,4 +1,12 @@
 //! Generates calls, membership changes, upgrades and disasters for a cluster of the crate `holdfast`.
+//!
+//! The plan `embedded` runs a cluster of the crate `holdfast` instead of nodes. Its application
+//! varies by seed: a rolling upgrade with migrations, `cheap_clone`, or no optional methods. In two
+//! seeds of five, it is a store. Any method of the application can be slow or hang, and those of a
+//! store can also fail. After the workload, the healthy members must serve within the bound of
+//! `slowness` beside a frozen or faulty member, during slow exports, and while a migration fails.
+//! Then one member's state is damaged, and only those who hold that state may be stopped. The run
+//! ends with a recovery and a restore.
 
 mod app;
 mod builds;
