@@ -183,6 +183,7 @@ fn run(Cli { options, command }: Cli) -> Result<(), CompareError> {
             measured?;
             if options.write {
                 report.write(&in_checkout("book/src/performance.md"), options.parts.is_empty())?;
+                report.write(&in_checkout("book/compare/RESULTS.md"), options.parts.is_empty())?;
                 report.write(&in_checkout("README.md"), options.parts.is_empty())?;
             }
             Ok(())
