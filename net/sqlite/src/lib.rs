@@ -1,4 +1,28 @@
 //! An example: SQLite, replicated with Holdfast. Each command is an SQL statement, which every member runs.
+//!
+//! The example rejects the following with a reply. It looks for keywords also in names and in
+//! quoted text, so pass text as a parameter.
+//!
+//! | rejected | reason |
+//! |---|---|
+//! | several statements in one command | A command is one statement. A trigger's body may have several. |
+//! | `COMMIT`, `INSERT OR ROLLBACK` and the like | They would end the transaction of a whole batch. |
+//! | deferred foreign keys | They would make the commit of a whole batch fail. |
+//! | `AUTOINCREMENT`, temporary tables, and virtual tables such as FTS5 | An export cannot reproduce their state. |
+//! | pragmas | They change one member's connection. |
+//! | a column with the name of a double-quoted string in its table or indexes | SQLite reads `"open"` as text only until a column has that name. `ALTER TABLE t RENAME c TO c` gives all such strings single quotes. |
+//! | `ADD COLUMN`, if the column fails on an old row | The table could not be imported. To check a generated column, each member reads the whole table. |
+//!
+//! If you write your own store on SQLite, copy these settings:
+//!
+//! - **Run checkpoints yourself.** The automatic ones discard their errors, so a failed sync could
+//!   go unnoticed. The example's `commit` runs one when the WAL has reached about 4 MiB. The WAL
+//!   still grows while a reader is open, as during an export.
+//! - **Turn on `fullfsync`.** Without it, a sync on macOS does not flush the drive's cache.
+//! - **Set `temp_store = MEMORY`,** so that SQLite writes nothing outside the data directory. A
+//!   member then needs memory for the pages that one statement changes, and for what it sorts. That
+//!   includes the keys of an index that `CREATE INDEX` or an import builds.
+//! - **Import with a rollback journal.** With a WAL, an import needs its size twice.
 
 mod alter;
 mod dump;
