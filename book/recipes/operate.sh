@@ -222,6 +222,7 @@ Schedule backups|needs systemd and users; see net/scripts/package.sh and net/tes
 Back up with etcdctl|
 Former members are expected|needs a lost disk; see net/tests/recovery.rs
 What clients see after a restore|
+Single steps|
 Trace requests|needs a collector; see net/tests/system/traces.rs
 Troubleshooting|
 Cluster problems|

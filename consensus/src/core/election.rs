@@ -18,15 +18,10 @@
 //! `drop_with` only report events. `send_urgent` sends a message now, ahead of bulk data.
 //! `membership` returns the current configuration's log index and the configuration itself.
 //!
-//! *Leader stickiness* means that a member rejects vote requests while it has a live leader. A
-//! *read lease* lets a leader serve reads without a heartbeat. A member that grants one does not
-//! acknowledge a later leader's entries until it ends. Leases therefore never delay an election,
-//! only the next leader's first commit.
-//!
-//! An *early request* is a RequestVote that leaves before the candidate's own vote is durable (step
-//! 4). If the candidate crashes before that sync, it may campaign for the same term again, and
-//! count a vote that was granted to its earlier request. That vote is valid only if the candidate
-//! still has the whole log that the request described.
+//! An *early request* is a RequestVote that leaves before the candidate's own vote is durable. If
+//! the candidate crashes before that sync, it may campaign for the same term again, and count a
+//! vote that was granted to its earlier request. That vote is valid only if the candidate still
+//! has the whole log that the request described.
 //!
 //! A candidate therefore sends an early request only if its log is durable and ends in the previous
 //! term. A crash removes nothing from a durable log. Any leader of the previous term has that whole
@@ -35,6 +30,11 @@
 //!
 //! A member repeats its pre-vote request every heartbeat interval, because each voter rejects the
 //! request until it has noticed the leader's failure itself.
+//!
+//! *Leader stickiness* means that a member rejects vote requests while it has a live leader. A
+//! *read lease* lets a leader serve reads without a heartbeat. A member that grants one does not
+//! acknowledge a later leader's entries until it ends. Leases therefore never delay an election,
+//! only the next leader's first commit.
 
 use super::Core;
 use super::deferred::DeferredReply;

@@ -239,7 +239,7 @@ pub(crate) struct SegmentFacts {
 /// One row of a table with `N` facts and verdicts of type `V`.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Row<V, const N: usize> {
-    /// A stable name that appears in error messages, `holdfast log verify` and the book.
+    /// A stable name that appears in error messages, `holdfast log verify` and `tables.md`.
     pub(crate) name: &'static str,
     /// For each fact, a bit set of the values that this row matches.
     pub(crate) covers: [u8; N],

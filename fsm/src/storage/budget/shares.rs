@@ -11,8 +11,8 @@
 //! Invariant: the shares fit into the budget at any density of pages. A compaction, an export, a rebuild or a state that
 //! is set aside borrows the space of one snapshot. With snapshots on demand, so does the log for a follower that catches up.
 //!
-//! Each log has six fixed segments. Below 768 MiB, the default segment shrinks until six take at
-//! most an eighth. The log's share is larger while the state is small, and overrides
+//! Each log has six fixed segments. With a budget below 768 MiB, the default segment shrinks until
+//! six take at most an eighth. The log's share is larger while the state is small, and overrides
 //! `kept_entries`. Each snapshot gets an extra 1/32 for growth. Of 10 GiB, the fixed segments take
 //! 96 MiB, the log and the checkpoints 423 MiB each, and the state 9,299 MiB.
 //!
