@@ -10,6 +10,7 @@ use crate::entries::Entries;
 use crate::fault::{LogFault, StoreFault};
 use crate::io::Persist;
 use crate::types::{Entry, Index, LogId, Micros, Recovered, Seq, SnapshotMeta};
+use crate::verdict::Standing;
 use bytes::Bytes;
 
 /// A durable log with its hard state. Owned by the log lane: a single writer.
@@ -326,6 +327,19 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// [`StoreFault::Snapshot`] if verification fails. The live state is unchanged.
     fn adopt(&mut self, restored: Self::Restore) -> Result<Applied, StoreFault>;
+    /// What [`Self::store_standing`] has stored, also in an earlier process.
+    fn standing(&self) -> Standing {
+        Standing::default()
+    }
+    /// Durably stores what the comparisons of digests have established. A machine that keeps the default forgets at a
+    /// restart that its state is a copy, or in dispute.
+    ///
+    /// # Errors
+    /// Any store fault; may be tried again.
+    fn store_standing(&mut self, standing: Standing) -> Result<(), StoreFault> {
+        let _ = standing;
+        Ok(())
+    }
     /// True while the machine is low on disk space. It keeps applying entries, but new commands
     /// should be rejected.
     fn low(&self) -> bool {

@@ -462,6 +462,7 @@ fn any_refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::TooLarge),
         Just(Refusal::NoAnswer),
         Just(Refusal::NotVoter),
+        Just(Refusal::Disputed),
     ]
 }
 

@@ -29,10 +29,11 @@ use checkpointing::CheckpointState;
 use compacting::CompactionState;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, DiskPlan, SNAPSHOT_CHUNK_MAX, StateMachine};
+use holdfast_consensus::verdict::Standing;
 use holdfast_consensus::{Body, Entries, Index, LogId, SnapshotMeta};
 use holdfast_log::disk::tree;
 use holdfast_log::disk::{Disk, Mode};
-use holdfast_log::{Reader, SnapshotFiles};
+use holdfast_log::{Reader, SnapshotFiles, standing};
 use rebuilding::Doubt;
 use std::sync::Arc;
 
@@ -78,6 +79,9 @@ pub struct Metastore<D: Disk> {
     corruption: Option<Marker>,
     /// The file has failed to open. It stays in place until it has a successor.
     doubt: Option<Doubt>,
+    standing: Standing,
+    /// False after a failed write of the standing, which may or may not have taken effect.
+    is_standing_stored: bool,
     /// The open store is an empty one in memory, because the file cannot be used.
     is_standing_in: bool,
     /// A read of the file has failed. Only a scan shows whether all of it can be read again.
@@ -138,6 +142,8 @@ impl<D: Disk> Metastore<D> {
         let mut machine = Self::closed(disk, options);
         (machine.space, machine.must_recreate) = (space, !present);
         machine.corruption = read_marker(&machine.disk)?;
+        machine.standing = standing::load(&machine.disk)
+            .map_err(|e| disk_fault(&format!("read {}", standing::FILES), &e))?;
         open(&mut machine)?;
         // Clean up last, so that a rejected directory stays unmodified.
         remove_leftovers(&machine.disk, &[RESTORE_PREFIX, SPOOL_PREFIX])?;
@@ -166,6 +172,8 @@ impl<D: Disk> Metastore<D> {
             has_stale_stores: true,
             corruption: None,
             doubt: None,
+            standing: Standing::default(),
+            is_standing_stored: true,
             is_standing_in: false,
             needs_scan: false,
             is_rebuilt: false,
@@ -622,6 +630,19 @@ impl<D: Disk> StateMachine for Metastore<D> {
         self.is_ballast_lent = false;
         self.with_store(|this, store| this.update_space(store))?;
         Ok(self.status())
+    }
+
+    fn standing(&self) -> Standing {
+        self.standing
+    }
+
+    fn store_standing(&mut self, standing: Standing) -> Result<(), StoreFault> {
+        let stored = self.is_standing_stored.then_some(self.standing);
+        self.standing = standing;
+        let result = standing::store(&self.disk, standing, stored);
+        self.is_standing_stored = result.is_ok();
+        self.can_skip_reopen |= result.is_err();
+        result.map_err(|e| disk_fault(&format!("write {}", standing::FILES), &e))
     }
 
     fn low(&self) -> bool {

@@ -4,6 +4,7 @@ use crate::entries::Entries;
 use crate::fault::StoreFault;
 use crate::traits::{Applied, LogReader, LogStore, StateMachine};
 use crate::types::{Body, Entry, Index, LogId, SnapshotMeta};
+use crate::verdict::Standing;
 use bytes::Bytes;
 
 /// Work on the state machine.
@@ -34,6 +35,8 @@ pub enum ApplyJob<L: LogStore, M: StateMachine> {
     },
     /// Swap in a restored store.
     Adopt(M::Restore),
+    /// Store what the comparisons of digests have established.
+    Standing(Standing),
     /// Open the store again after a fault.
     Reopen,
     /// Try to reserve space while the state machine is low on it.
@@ -57,6 +60,7 @@ impl<L: LogStore, M: StateMachine> ApplyJob<L, M> {
             Self::Reopen => "reopen-store",
             Self::MakeRoom => "make-room",
             Self::GiveRoom => "give-room",
+            Self::Standing(_) => "standing",
         }
     }
 
@@ -96,7 +100,15 @@ impl<L: LogStore, M: StateMachine> ApplyJob<L, M> {
                 restore = Some(machine.restore(&meta)?);
                 machine.applied()
             }
-            Self::Adopt(restored) => machine.adopt(restored)?,
+            Self::Adopt(restored) => {
+                // Invariant: a state from a snapshot is never taken for a witness, whatever crashes.
+                machine.store_standing(Standing { is_copy: true, ..machine.standing() })?;
+                machine.adopt(restored)?
+            }
+            Self::Standing(standing) => {
+                machine.store_standing(standing)?;
+                machine.applied()
+            }
             Self::Reopen => machine.reopen()?,
             Self::MakeRoom => {
                 machine.make_room();

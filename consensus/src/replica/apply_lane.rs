@@ -50,6 +50,7 @@ enum JobKind {
     Pin,
     Restore,
     Adopt,
+    Standing,
     Reopen,
     MakeRoom,
     GiveRoom,
@@ -58,7 +59,7 @@ enum JobKind {
 impl JobKind {
     /// True for jobs that apply no entries and complete no calls.
     const fn is_maintenance(self) -> bool {
-        matches!(self, Self::Reopen | Self::MakeRoom | Self::GiveRoom)
+        matches!(self, Self::Standing | Self::Reopen | Self::MakeRoom | Self::GiveRoom)
     }
 }
 
@@ -199,10 +200,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             due.filter(|_| is_log_durable && self.apply.applied.durable < self.apply.applied.last);
         let planned = self.apply.planned_checkpoint().filter(|_| is_log_durable);
         let resume_at = self.apply.paused_since.map(|_| self.now + PLAN_INTERVAL);
-        [due, planned, resume_at, self.apply.reserve_at, self.apply.recheck_at]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            due,
+            planned,
+            resume_at,
+            self.apply.reserve_at,
+            self.apply.recheck_at,
+            self.comparison.store_deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Starts the most urgent apply job if the lane is idle.
@@ -235,6 +243,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             if self.snapshot_no_space.is_none() && self.retention.loan != Loan::Active {
                 return self.run_apply_job(JobKind::MakeRoom, ApplyJob::MakeRoom);
             }
+        }
+        if let Some(standing) = self.comparison.start_storing(self.now) {
+            return self.run_apply_job(JobKind::Standing, ApplyJob::Standing(standing));
         }
         if self.pump_install() {
             return;
@@ -361,6 +372,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let Some(kind) = self.apply.in_flight.take() else {
             return self.mark(Mark::UnexpectedApply);
         };
+        match kind {
+            // A failed job may have replaced the state too.
+            JobKind::Adopt => self.comparison.on_copied(),
+            JobKind::Standing => self.comparison.on_stored(result.is_ok(), self.now),
+            _ => {}
+        }
         match result {
             Ok(done) => self.on_applied(kind, done),
             Err(fault) => self.on_store_fault(kind, fault),
@@ -415,15 +432,14 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             JobKind::MakeRoom => {
                 self.apply.reserve_at.iter_mut().for_each(|at| *at = self.now + RETRY_FULL)
             }
-            JobKind::Checkpoint | JobKind::GiveRoom => {}
+            JobKind::Checkpoint | JobKind::Standing | JobKind::GiveRoom => {}
         }
         if kind == JobKind::Reopen || before.last.index < self.snapshot_index() {
             self.retention.discard_growth(M::growth(&self.view));
         }
         self.track_checkpoint(kind);
         self.clear_failure_if_recovered(kind);
-        let replaced =
-            matches!(kind, JobKind::Reopen | JobKind::Adopt) && done.applied.last != before.last;
+        let replaced = kind == JobKind::Reopen && done.applied.last != before.last;
         self.record_digest(done.applied, replaced);
         let skipped = done.applied.skipped.saturating_sub(before.skipped);
         if through > before.last || skipped > 0 {
@@ -536,7 +552,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let goal = if has_next_entry { next } else { next.prev() };
         let work = match kind {
             // These are retried separately, so the store only has to reopen.
-            JobKind::Pin | JobKind::MakeRoom => JobKind::Entries { weight: 0 },
+            JobKind::Pin | JobKind::Standing | JobKind::MakeRoom => JobKind::Entries { weight: 0 },
             // The background checkpoint may be the cause, so a successful apply is not enough.
             JobKind::Entries { .. } if self.apply.checkpoint.is_some() && reopen => {
                 JobKind::Checkpoint

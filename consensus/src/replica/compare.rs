@@ -11,17 +11,20 @@
 //!
 //! | result | action |
 //! |---|---|
-//! | a majority has this replica's state | report any member that differs |
-//! | states differ, and none has a majority | raise an alarm; suspend snapshots and compaction until one has |
-//! | a majority shares a different state | stop the replica and report the evidence |
+//! | this replica's state is agreed | report any member that differs |
+//! | states differ, and none is agreed | a *dispute*: suspend snapshots and compaction, and the host rejects clients |
+//! | a different state is agreed | stop the replica and report the evidence |
+//!
+//! Invariant: a dispute ends only with an agreement, also across restarts.
 
 use super::Replica;
-use crate::comparison::{Compared, Difference, DigestReport, Finding, StateAt, judge};
+use crate::comparison::{Compared, Difference, DigestReport, Finding, PeerDigest, StateAt, judge};
 use crate::fault::{Problem, StopReason};
 use crate::marks::Mark;
 use crate::message::SendLane;
 use crate::traits::{Applied, LogStore, StateMachine};
 use crate::types::{Index, MemberId, Membership, Micros};
+use crate::verdict::Standing;
 use std::collections::{BTreeMap, VecDeque};
 
 /// No apply batch crosses a multiple of this index, so every replica has a digest there.
@@ -39,17 +42,22 @@ const REQUEST_INTERVAL: Micros = 2_000_000;
 /// The maximum number of requests about one undisputed state. A voter that missed them all sends
 /// its own request when it returns.
 const MAX_ATTEMPTS: u32 = 4;
+/// The pause after the standing could not be stored. Entries are applied meanwhile.
+const STORE_RETRY: Micros = 1_000_000;
 
 /// Recent digests, the request timer and the results of the comparison.
 pub(super) struct DigestComparison {
     batch_ends: VecDeque<StateAt>,
     agreed: VecDeque<StateAt>,
-    peers: BTreeMap<MemberId, VecDeque<StateAt>>,
+    peers: BTreeMap<MemberId, VecDeque<(Index, PeerDigest)>>,
     /// When the next request is due.
     next_at: Option<Micros>,
     requested_at: Micros,
     /// The number of requests since the state last changed.
     attempts: u32,
+    /// The standing that the state machine has, or is storing. `None` if that is unknown.
+    stored: Option<Standing>,
+    store_not_before: Micros,
     pub(super) result: Compared,
 }
 
@@ -63,7 +71,10 @@ fn push_bounded(states: &mut VecDeque<StateAt>, state: StateAt, capacity: usize)
 
 impl DigestComparison {
     /// The first request is due as soon as the replica has caught up.
-    pub(super) fn new(applied: Applied) -> Self {
+    pub(super) fn new(applied: Applied, stored: Standing, log_end: Index) -> Self {
+        // A recovery can drop the disputed entry, and an idle cluster would then never reach its index.
+        let disputed_at = stored.disputed_at.map(|at| at.min(log_end));
+        let standing = Standing { disputed_at, ..stored };
         let mut comparison = Self {
             batch_ends: VecDeque::new(),
             agreed: VecDeque::new(),
@@ -71,7 +82,9 @@ impl DigestComparison {
             next_at: Some(0),
             requested_at: 0,
             attempts: 0,
-            result: Compared::default(),
+            stored: Some(stored),
+            store_not_before: 0,
+            result: Compared { standing, ..Compared::default() },
         };
         comparison.record(applied);
         comparison
@@ -98,15 +111,49 @@ impl DigestComparison {
         self.result.agreed = Index(0);
     }
 
+    /// Records that a snapshot has replaced the state, which is no witness until it is confirmed.
+    pub(super) fn on_copied(&mut self) {
+        self.reset();
+        self.result.standing.is_copy = true;
+        self.stored = None;
+    }
+
+    /// When the standing should be stored, if it has changed.
+    pub(super) fn store_deadline(&self) -> Option<Micros> {
+        (self.stored != Some(self.result.standing)).then_some(self.store_not_before)
+    }
+
+    /// Returns the standing if a job should store it now.
+    pub(super) fn start_storing(&mut self, now: Micros) -> Option<Standing> {
+        self.store_deadline().filter(|at| *at <= now)?;
+        self.stored = Some(self.result.standing);
+        self.stored
+    }
+
+    pub(super) const fn on_stored(&mut self, has_succeeded: bool, now: Micros) {
+        if !has_succeeded {
+            self.stored = None;
+            self.store_not_before = now + STORE_RETRY;
+        }
+    }
+
     fn digest_at(&self, index: Index) -> Option<u128> {
         let mut own = self.batch_ends.iter().rev().chain(self.agreed.iter().rev());
         own.find(|state| state.index == index).map(|state| state.digest)
     }
 
+    fn state_at(&self, index: Index) -> Option<StateAt> {
+        self.digest_at(index).map(|digest| StateAt { index, digest })
+    }
+
+    fn report(&self, states: Vec<StateAt>, asks: bool) -> DigestReport {
+        let is_copy = self.result.standing.is_copy;
+        DigestReport { states, asks, is_copy, is_disputed: self.result.is_disputed() }
+    }
+
     /// Returns the states to include in the next request.
     fn states_to_compare(&self) -> Vec<StateAt> {
-        let disputed = self.result.dispute.as_ref();
-        let disputed = disputed.map(|d| StateAt { index: d.at, digest: d.mine });
+        let disputed = self.result.standing.disputed_at.and_then(|index| self.state_at(index));
         let newest = [disputed, self.agreed.back().copied(), self.batch_ends.back().copied()];
         let mut states_to_compare: Vec<StateAt> = newest.into_iter().flatten().collect();
         states_to_compare.dedup();
@@ -114,17 +161,27 @@ impl DigestComparison {
     }
 
     /// Returns the digests that peers have reported for `index`.
-    fn peer_digests_at(&self, index: Index) -> BTreeMap<MemberId, u128> {
-        let digest_of = |(member, states): (&MemberId, &VecDeque<StateAt>)| {
-            let state = states.iter().rev().find(|state| state.index == index)?;
-            Some((*member, state.digest))
+    fn peer_digests_at(&self, index: Index) -> BTreeMap<MemberId, PeerDigest> {
+        let digest_of = |(member, digests): (&MemberId, &VecDeque<(Index, PeerDigest)>)| {
+            let (_, digest) = digests.iter().find(|(at, _)| *at == index)?;
+            Some((*member, *digest))
         };
         self.peers.iter().filter_map(digest_of).collect()
     }
 
+    /// Replaces any earlier report of this member about this index.
+    fn record_peer(&mut self, member: MemberId, index: Index, digest: PeerDigest) {
+        let digests = self.peers.entry(member).or_default();
+        digests.retain(|(at, _)| *at != index);
+        if digests.len() == KEPT_PEER_DIGESTS {
+            digests.pop_front();
+        }
+        digests.push_back((index, digest));
+    }
+
     /// Schedules the next request, with exponential backoff.
     fn schedule_retry(&mut self) {
-        let again = self.attempts < MAX_ATTEMPTS || self.result.dispute.is_some();
+        let again = self.attempts < MAX_ATTEMPTS || self.result.is_disputed();
         let pause = REQUEST_INTERVAL << self.attempts.min(MAX_ATTEMPTS);
         self.next_at = again.then_some(self.requested_at + pause);
     }
@@ -141,17 +198,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         &self.comparison.result
     }
 
-    /// True while states differ and none has a majority.
     pub(super) const fn is_disputed(&self) -> bool {
-        self.comparison.result.dispute.is_some()
+        self.comparison.result.is_disputed()
     }
 
     pub(super) fn compare_deadline(&self) -> Option<Micros> {
         self.comparison.next_at.filter(|_| self.ready.is_caught_up())
     }
 
-    /// Records the state after an apply job. `replaced` is true if a reopen or a snapshot changed
-    /// it.
+    /// Records the state after an apply job. `replaced` is true if a reopen has changed it.
     pub(super) fn record_digest(&mut self, applied: Applied, replaced: bool) {
         if replaced {
             self.comparison.reset();
@@ -176,15 +231,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.comparison.peers.retain(|member, _| voters.contains(member));
         let states = self.comparison.states_to_compare();
         if voters.is_empty() || states.is_empty() {
-            // There is nothing to compare, so any dispute ends.
-            (self.comparison.next_at, self.comparison.result.dispute) = (None, None);
-            return;
+            self.comparison.next_at = None;
+            // A sole voter agrees with itself.
+            return self.compare_at(self.apply.applied.last.index);
         }
         self.comparison.requested_at = self.now;
         self.comparison.schedule_retry();
         self.comparison.attempts += 1;
         for voter in voters {
-            let request = DigestReport { states: states.clone(), asks: true };
+            let request = self.comparison.report(states.clone(), true);
             self.send(voter, request.into_message(), SendLane::Urgent);
         }
     }
@@ -194,23 +249,17 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if self.fenced.is_some() {
             return;
         }
-        if report.asks {
-            let local_state = |state: &StateAt| {
-                let digest = self.comparison.digest_at(state.index)?;
-                Some(StateAt { index: state.index, digest })
-            };
-            let states: Vec<_> = report.states.iter().filter_map(local_state).collect();
-            if !states.is_empty() {
-                let reply = DigestReport { states, asks: false };
-                self.send(from, reply.into_message(), SendLane::Urgent);
+        if other_voters(self.core.membership().1, self.core.member()).contains(&from) {
+            for state in &report.states {
+                self.comparison.record_peer(from, state.index, report.digest_of(state));
             }
+            report.states.iter().for_each(|state| self.compare_at(state.index));
         }
-        if !other_voters(self.core.membership().1, self.core.member()).contains(&from) {
-            return;
-        }
-        for state in report.states {
-            push_bounded(self.comparison.peers.entry(from).or_default(), state, KEPT_PEER_DIGESTS);
-            self.compare_at(state.index);
+        let own = report.states.iter().filter_map(|state| self.comparison.state_at(state.index));
+        let own: Vec<_> = own.collect();
+        if report.asks && !own.is_empty() {
+            let reply = self.comparison.report(own, false);
+            self.send(from, reply.into_message(), SendLane::Urgent);
         }
     }
 
@@ -221,18 +270,22 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         let Some(mine) = self.comparison.digest_at(at) else { return };
-        let (me, voters) = (self.core.member(), self.core.membership().1);
+        let me = self.core.member();
+        let voters = self.core.membership().1;
         let theirs = self.comparison.peer_digests_at(at);
-        match judge(voters, me, mine, &theirs) {
+        let is_copy = self.comparison.result.standing.is_copy;
+        let own = PeerDigest { digest: mine, is_copy, is_disputed: false };
+        let digests = || theirs.iter().map(|(member, it)| (*member, it.digest));
+        match judge(voters, me, own, &theirs) {
             Finding::Open => {}
             Finding::Confirmed { odd } => {
                 let all_reported =
                     other_voters(voters, me).iter().all(|voter| theirs.contains_key(voter));
                 self.on_confirmed(at, odd, all_reported);
             }
-            Finding::Disputed => self.on_disputed(Difference::new(at, mine, theirs)),
+            Finding::Disputed => self.on_disputed(Difference::new(at, mine, digests().collect())),
             Finding::Contradicted { digest } => {
-                let theirs = theirs.into_iter().filter(|(_, theirs)| *theirs == digest).collect();
+                let theirs = digests().filter(|(_, theirs)| *theirs == digest).collect();
                 let difference = Difference::new(at, mine, theirs);
                 let why = difference.evidence(voters);
                 self.comparison.result.dispute = None;
@@ -250,7 +303,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let comparison = &mut self.comparison;
         let is_newest = comparison.batch_ends.back().is_some_and(|state| state.index == at);
         comparison.result.agreed = at;
-        if comparison.result.dispute.as_ref().is_some_and(|dispute| dispute.at <= at) {
+        let standing = &mut comparison.result.standing;
+        standing.is_copy = false;
+        if standing.disputed_at.take_if(|disputed_at| *disputed_at <= at).is_some() {
             comparison.result.dispute = None;
         }
         if all_reported && is_newest && diverged.is_empty() {
@@ -269,7 +324,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Records a dispute. A new one triggers an immediate request, because the remaining voters may
     /// resolve it.
     fn on_disputed(&mut self, difference: Difference) {
-        let previous = self.comparison.result.dispute.replace(difference);
+        let result = &mut self.comparison.result;
+        let previous = result.standing.disputed_at;
+        if previous <= Some(difference.at) {
+            result.standing.disputed_at = Some(difference.at);
+            result.dispute = Some(difference);
+        }
         if previous.is_none() {
             self.comparison.next_at = Some(self.now);
             self.comparison.attempts = 0;

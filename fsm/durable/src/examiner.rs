@@ -6,13 +6,14 @@
 //! Invariant: a member judges only a hash that it has computed itself, against the verdict for the same entry.
 
 use crate::batch::panic_message;
+use crate::checkpoint::fault;
 use crate::lease::{Lease, Leases};
-use crate::standing::Standing;
 use crate::trial::Trial;
-use crate::verdict::Verdict;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::types::Index;
+use holdfast_consensus::verdict::{Standing, Verdict};
 use holdfast_disk::Disk;
+use holdfast_log::standing;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -121,8 +122,9 @@ impl Findings {
         };
         format!(
             "replicas hold different states at entry {at}, and no majority says which is right.{hash}{origin} Start the \
-             members that are down, with the same build as this one. If none is down, a database is damaged, or `apply` depends on a clock, on randomness or \
-             on the order of a `HashMap`: fix it, and recover the cluster from the member whose state you want to keep"
+             members that are down, with the same build as this one. If that does not decide it, a database is damaged, or `apply` depends on a clock, on randomness or \
+             on the order of a `HashMap`. Fix the cause. Then remove the members whose state is wrong, which ends the \
+             dispute, or recover the cluster from the member whose state you want to keep"
         )
     }
 }
@@ -152,7 +154,7 @@ impl Examiner {
     /// # Errors
     /// The member's standing cannot be read from its directory.
     pub fn attach(&self, disk: &impl Disk, is_new: bool, spawn: Spawn) -> Result<(), StoreFault> {
-        let standing = Standing::load(disk)?;
+        let standing = standing::load(disk).map_err(|it| fault("read", standing::FILES, &it))?;
         let mut findings = self.findings();
         findings.spawn = Some(spawn);
         findings.standing = standing;
@@ -197,10 +199,15 @@ impl Examiner {
         self.findings().standing.disputed_at = None;
     }
 
-    /// See [`Report::is_witness`](crate::verdict::Report::is_witness).
+    /// See [`Report::is_witness`](holdfast_consensus::verdict::Report::is_witness).
     #[must_use]
     pub fn is_witness(&self) -> bool {
         !self.findings().standing.is_copy
+    }
+
+    /// The standing for the replica's comparison of digests. A dispute about the hashes ends only with a verdict.
+    pub(crate) fn digest_standing(&self) -> Standing {
+        Standing { is_copy: !self.is_witness(), disputed_at: None }
     }
 
     /// `Some` if this member's state is in doubt, and it is not computing a hash already. The number changes with each
@@ -296,7 +303,8 @@ impl Examiner {
         }
         let stored = findings.stored.take();
         drop(findings);
-        standing.store(stored, disk)?;
+        standing::store(disk, standing, stored)
+            .map_err(|it| fault("write", standing::FILES, &it))?;
         self.findings().stored = Some(standing);
         Ok(())
     }

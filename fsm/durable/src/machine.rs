@@ -12,6 +12,7 @@ use holdfast_consensus::Entries;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_consensus::types::{Index, LogId, SnapshotMeta};
+use holdfast_consensus::verdict::Standing;
 use holdfast_disk::{Disk, DiskFile};
 use std::cell::Cell;
 use std::sync::{Mutex, Weak};
@@ -221,6 +222,10 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
             self.view.replace(state);
         }
         Ok(self.applied())
+    }
+
+    fn standing(&self) -> Standing {
+        self.view.examiner().digest_standing()
     }
 
     fn reopen(&mut self) -> Result<Applied, StoreFault> {

@@ -300,7 +300,7 @@ impl<A: Replicated> Host<A> {
         self.await_agreement(&proposer).await?;
         loop {
             let error = match proposer.execute(command, id).await {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => return self.release_reply(reply, &proposer).await,
                 Err(error) => error,
             };
             if let CallError::Unknown(_) = error {
@@ -318,6 +318,21 @@ impl<A: Replicated> Host<A> {
                 return Err(unknown.unwrap_or(last));
             }
         }
+    }
+
+    /// A dispute may have begun while the command was on its way. The reply then waits for the outcome.
+    async fn release_reply(
+        &self,
+        reply: A::Reply,
+        call: &Proposer<'_, A>,
+    ) -> Result<A::Reply, Error> {
+        if self.inner.status().dispute.is_none() {
+            return Ok(reply);
+        }
+        self.await_agreement(call).await.map(|()| reply).map_err(|why| {
+            let message = format!("the command was committed, but its reply may be wrong: {why}");
+            Error::new(ErrorKind::Unknown, message)
+        })
     }
 
     /// Pauses before another attempt, or returns the error that ends the call.
@@ -344,7 +359,12 @@ impl<A: Replicated> Host<A> {
                 other => other.to_string(),
             });
             let message = format!("the call had no effect: {cause}");
-            Err(Error::new(ErrorKind::Unavailable, message).caused_by(why.clone()))
+            let kind = if *why == Refusal::Disputed {
+                ErrorKind::Diverged
+            } else {
+                ErrorKind::Unavailable
+            };
+            Err(Error::new(kind, message).caused_by(why.clone()))
         } else {
             env::sleep(RETRY_DELAY).await;
             Ok(())

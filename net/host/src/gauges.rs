@@ -37,7 +37,7 @@ impl HostCore {
     /// The metrics that apply to an embedded host, in the Prometheus text format.
     #[must_use]
     pub fn embedded_metrics(&self) -> String {
-        let is_ready = self.primary.state.get().not_ready().or(self.doubt()).is_none();
+        let is_ready = self.primary.state.get().not_ready().or(self.displacement()).is_none();
         let mut samples = self.samples(is_ready);
         samples.retain(|name| !NODE_ONLY.iter().any(|prefix| name.starts_with(prefix)));
         samples

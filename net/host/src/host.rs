@@ -113,7 +113,7 @@ impl<M: StateMachine> Host<M> {
     /// The host has stopped or is fenced, so it will not become ready.
     pub async fn ready(&self) -> Result<(), Arc<HostError>> {
         let status = self.core.primary.state.decided().await;
-        let Some(why) = status.not_ready() else { return Ok(()) };
+        let Some(why) = status.not_caught_up() else { return Ok(()) };
         if status.is_ending() {
             self.stopped().await?;
         }

@@ -201,7 +201,7 @@ impl HostCore {
     /// Why an application's state may not be the cluster's, so that it must not be served.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
-        self.displacement().or_else(|| self.primary.state.dispute())
+        self.displacement().or_else(|| self.primary.state.get().dispute.clone())
     }
 
     /// True while an application's state awaits the comparison that follows a start.

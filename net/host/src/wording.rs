@@ -102,13 +102,16 @@ impl FrontEnd {
             (Advice::ReplaceThisMember, _) => format!(
                 "keep this directory, {}, start the member, and call {replace} on {caller}", self.set_aside()
             ),
-            (Advice::ResolveDispute, Self::Executable | Self::Broker) => "Log compaction and partition removal are paused until a \
-                majority agrees: start the members that are down, or replace the one whose data is wrong".into(),
-            (Advice::ResolveDispute, Self::Host) => "Log compaction is paused until a majority agrees: start the \
-                members that are down, or replace the one whose data is wrong, and keep its directory".into(),
-            (Advice::ResolveDispute, Self::Crate) => "Log compaction is paused until a majority agrees: start the \
-                members that are down. If none is, `apply` depends on a clock, on randomness or on the order of a \
-                `HashMap`: fix it, and recover the cluster from the member whose state you want to keep".into(),
+            (Advice::ResolveDispute, Self::Executable | Self::Broker) => "Clients are rejected until a majority agrees, so \
+                start the members that are down. If that does not decide it, compare the states with `holdfast export --local`. \
+                Removing the members that are lost, and then those whose state is wrong, ends the dispute".into(),
+            (Advice::ResolveDispute, Self::Host) => "Calls are rejected until a majority agrees, so start the members that \
+                are down. If that does not decide it, remove the members that are lost, and then those whose state is wrong. \
+                Keep their directories".into(),
+            (Advice::ResolveDispute, Self::Crate) => "Calls are rejected until a majority agrees, so start the members that \
+                are down. If that does not decide it, `apply` depends on a clock, on randomness or on the order of a \
+                `HashMap`. Fix the cause. Then remove the members whose state is wrong, which ends the dispute, or recover \
+                the cluster from the member whose state you want to keep".into(),
             (Advice::EnableTlsHere, Self::Executable | Self::Broker) => "give this one a [tls] table as well, or set tls.plaintext = \
                 \"accept\" there until it has one".into(),
             (Advice::EnableTlsHere, _) => "give this one `Builder::tls` as well".into(),

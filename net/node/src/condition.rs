@@ -24,6 +24,16 @@ pub enum Admission {
 
 /// How this node treats a request that arrives now.
 pub fn admission(node: &Node) -> Admission {
+    match (admission_despite_dispute(node), &node.published().dispute) {
+        (Admission::Serve | Admission::Impaired, Some(why)) => {
+            reject(node, Condition::Disputed(why))
+        }
+        (admission, _) => admission,
+    }
+}
+
+/// Like [`admission`], for the requests with which an operator examines a dispute or ends it.
+pub(crate) fn admission_despite_dispute(node: &Node) -> Admission {
     let (published, rival) = (node.published(), node.host.displacement());
     // A follower whose disk hangs still passes a barrier whenever the leader resends entries.
     let is_stalled = published.write_stalled || node.age().is_some_and(|age| age > WRITE_AGE_MAX);
@@ -48,13 +58,16 @@ pub fn admission(node: &Node) -> Admission {
         | Condition::Waiting(_)
         | Condition::Fenced(_)
         | Condition::Displaced(_)
+        | Condition::Disputed(_)
         | Condition::Stopping
         | Condition::Removed
-        | Condition::Stopped(_) => {
-            let mut why = condition.error(Effect::NotStarted);
-            // A client that tries several nodes needs to know which one responded.
-            why.message = format!("{}: {}", node.config().name, why.message);
-            Admission::Reject(why)
-        }
+        | Condition::Stopped(_) => reject(node, condition),
     }
+}
+
+fn reject(node: &Node, condition: Condition<'_>) -> Admission {
+    let mut why = condition.error(Effect::NotStarted);
+    // A client that tries several nodes needs to know which one responded.
+    why.message = format!("{}: {}", node.config().name, why.message);
+    Admission::Reject(why)
 }

@@ -179,6 +179,10 @@ impl Error {
             Refusal::NoAnswer => {
                 (Kind::Unavailable, "unavailable", format!("{refusal}; ask again"))
             }
+            Refusal::Disputed => {
+                let why = published.dispute.clone().unwrap_or_else(|| refusal.to_string());
+                return Condition::Disputed(&why).error(Effect::NotStarted);
+            }
             Refusal::Stopping => return Condition::Stopping.error(Effect::NotStarted),
             Refusal::NotLeader { .. } | Refusal::LostLeadership | Refusal::Deadline => {
                 return Condition::of(published).error(Effect::None { refusal, write });

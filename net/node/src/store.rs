@@ -2,6 +2,8 @@
 //!
 //! The node's own tasks use these functions directly. Requests of clients reach them through the service layer.
 
+pub mod despite_dispute;
+
 use crate::condition::{Admission, admission};
 use crate::error::Error;
 use crate::node::Node;
@@ -109,13 +111,8 @@ pub async fn newest_view(node: &Node, timeout_ms: Option<u64>) -> Result<Reader,
 
 /// The view, if this node serves local reads or the read follows a barrier.
 pub fn open_view(node: &Node, after_barrier: bool) -> Result<Reader, Error> {
-    let published = node.published();
-    // A member can be displaced after it has caught up.
-    if !after_barrier && published.serves_reads() && published.not_ready().is_some() {
+    if node.published().dispute.is_some() {
         require_serving(node)?;
     }
-    match node.reader() {
-        Some(view) if after_barrier || published.serves_reads() => Ok(view.clone()),
-        _ => Err(Error::not_ready(published.not_ready().unwrap_or_default())),
-    }
+    despite_dispute::open_view(node, after_barrier)
 }

@@ -46,10 +46,13 @@ impl Service {
     }
 
     /// Completes once this member has had no contact for `contact_timeout`, and no sooner than a quarter of that from now.
-    /// It never completes on the only member of a cluster, whose clients have nowhere to move.
+    /// A dispute counts as a loss of contact. Otherwise it never completes on the only member of a cluster, whose clients have nowhere to move.
     pub async fn contact_lost(&self, contact_timeout: Duration) -> Error {
         let begun = clock::instant();
         loop {
+            if let Some(why) = self.node.dispute() {
+                return Error::unavailable(why);
+            }
             let silence = self.silence(begun);
             if silence < contact_timeout / 2 {
                 sleep(contact_timeout / 2 - silence + TIMER_SLACK).await;

@@ -1,6 +1,6 @@
 //! An image of the cluster's state, taken while writes continue.
 
-use super::read::view;
+use super::read::{Age, view};
 use super::{Consistency, Read, streams};
 use super::{Context, Need, Service};
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::records::{STATE_KEY, State};
 use holdfast_node::auth::token::random_hex;
 use holdfast_node::error::Error;
+use holdfast_node::store::despite_dispute;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,10 @@ impl Service {
         let permit =
             Arc::clone(self.node.exports()).try_acquire_owned().map_err(|_| Error::busy())?;
         let (node, deadline) = (&*self.node, cx.deadline(&self.node));
-        let (view, age) = view(node, consistency, cx.timeout_ms()).await?;
+        let (view, age) = match consistency {
+            Consistency::Local => (despite_dispute::open_view(node, false)?, Age::local(node)),
+            _ => view(node, consistency, cx.timeout_ms()).await?,
+        };
         let pinned = env::blocking(move || {
             let mut image = view.image()?;
             if !is_administrator {

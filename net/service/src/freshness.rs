@@ -14,7 +14,7 @@ use holdfast_node::auth::{NO_ADMINISTRATOR, PresentedCredentials};
 use holdfast_node::condition::{Admission, WRITE_AGE_MAX, admission};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
-use holdfast_node::store::{self, newest_view};
+use holdfast_node::store::{self, despite_dispute};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ async fn barrier(node: &Node, within: Duration) -> Result<(), Error> {
     // A leader whose store is out of space applies nothing, so waiting would only hide the cause.
     let is_full = published.disk_full().is_some() && published.leads_since.is_some();
     let within = if is_full { within.min(BARRIER_TIMEOUT) } else { within };
-    match newest_view(node, u64::try_from(within.as_millis()).ok()).await {
+    match despite_dispute::newest_view(node, u64::try_from(within.as_millis()).ok()).await {
         Ok(_) => Ok(()),
         Err(_) if is_full => {
             Err(Error::from_outcome(Outcome::NotCommitted(Refusal::DiskFull), true, &published))

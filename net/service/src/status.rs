@@ -246,7 +246,7 @@ fn local(node: &Node) -> LocalStatus {
     let me = node.peers().me();
     let disk_full = published.disk_full();
     let report = node.report();
-    let reason = published.not_ready().or_else(|| disk_full.clone()).or_else(|| node.dispute());
+    let reason = published.not_ready().or_else(|| disk_full.clone());
     let reason = reason.or_else(|| report.alarm());
     let replica = published.replica.as_ref();
     let role = match (&published.phase, replica) {

@@ -185,7 +185,7 @@ pub(super) async fn image(
     }
     let group_request = GroupRequest::new(node, timeout_ms);
     let group = group_request.running(number).await?;
-    group_request.fresh(&group, level).await?;
+    group_request.fresh_despite_dispute(&group, level).await?;
     Ok(Some(Export::new(
         group.view().clone(),
         reading(&node.reader_of(group.view()), View::image).await??,

@@ -5,10 +5,11 @@ use super::erased::{self, AnyHarness};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::verdict::{Report, decide};
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::application::{Application, RequestId};
 use holdfast_durable::internal::{
-    self, Announcement, Examiner, Gate, Reading, Report, decide, decode_command, encode_named,
+    self, Announcement, Examiner, Gate, Reading, decode_command, encode_named,
 };
 use holdfast_durable::protocol::Protocol;
 use holdfast_durable::{Durable, View, decode_reply};

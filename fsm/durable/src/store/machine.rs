@@ -28,6 +28,7 @@ use holdfast_consensus::Entries;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, SnapshotSink, StateMachine};
 use holdfast_consensus::types::{Index, SnapshotMeta};
+use holdfast_consensus::verdict::Standing;
 use holdfast_disk::{Disk, RealDisk};
 use std::io::{self, BufReader, Read, Write};
 use std::time::Duration;
@@ -431,6 +432,10 @@ impl<S: Store> StateMachine for StoreMachine<S> {
         self.record_repair()?;
         self.folders.promote().map_err(folder_fault)?;
         self.reopen()
+    }
+
+    fn standing(&self) -> Standing {
+        self.view.examiner().digest_standing()
     }
 
     fn reopen(&mut self) -> Result<Applied, StoreFault> {

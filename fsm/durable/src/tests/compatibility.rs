@@ -43,7 +43,7 @@ fn golden_entries_and_results() {
 /// Release 0.1.5 reads both as comparisons, and finds no capture for the second.
 #[test]
 fn golden_verdicts() {
-    use crate::verdict::Verdict::{Agreed, Disputed};
+    use holdfast_consensus::verdict::Verdict::{Agreed, Disputed};
     let entry = |verdict| hex(&crate::entry::verdict(holdfast_consensus::Index(5), verdict));
     assert_eq!(
         entry(Agreed(7)),

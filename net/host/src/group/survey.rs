@@ -80,7 +80,7 @@ async fn members(
         |why: &str| Some(format!("group {group} is unavailable on {}: {why}", host.settings.name));
     let unconfirmed = || unavailable("no quorum confirmed a read in time");
     let handle = host.groups.handle(group).ok_or(None)?;
-    if let Some(why) = GroupStatus::of(group, &handle).not_ready() {
+    if let Some(why) = GroupStatus::of(group, &handle).not_caught_up() {
         return Err(unavailable(why));
     }
     let within = clock::until(until);

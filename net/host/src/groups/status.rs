@@ -87,6 +87,8 @@ pub struct GroupStatus {
     pub replica: ReplicaStatus,
     /// Why it has stopped on this node, if it has.
     pub stopped: Option<String>,
+    /// Describes a divergence between its replicas that no majority settles.
+    pub dispute: Option<String>,
     /// The members that have recently made its entries durable, itself included. Empty unless it is the leader.
     #[doc(hidden)]
     pub keeping_up: Vec<MemberId>,
@@ -103,7 +105,8 @@ impl GroupStatus {
             _ => None,
         };
         let keeping_up = published.keeping_up.clone();
-        Self { group, replica, stopped, keeping_up, has_caught_up: published.caught_up }
+        let dispute = published.dispute.clone();
+        Self { group, replica, stopped, dispute, keeping_up, has_caught_up: published.caught_up }
     }
 
     /// Returns why even stale reads are rejected. A replica that has caught up once serves them
@@ -111,7 +114,7 @@ impl GroupStatus {
     #[doc(hidden)]
     #[must_use]
     pub fn serves_no_reads(&self) -> Option<&str> {
-        self.not_ready().filter(|_| self.stopped.is_some() || !self.has_caught_up)
+        self.not_caught_up().filter(|_| self.stopped.is_some() || !self.has_caught_up)
     }
 
     /// True if this node leads the group.
@@ -130,6 +133,11 @@ impl GroupStatus {
     /// `None` if local reads may be served and calls are likely to succeed; else why not.
     #[must_use]
     pub fn not_ready(&self) -> Option<&str> {
+        self.not_caught_up().or(self.dispute.as_deref())
+    }
+
+    /// Like [`Self::not_ready`], but ignores a dispute.
+    pub(crate) fn not_caught_up(&self) -> Option<&str> {
         self.stopped.as_deref().or(self.replica.not_ready.as_deref())
     }
 }

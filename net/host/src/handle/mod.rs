@@ -34,6 +34,15 @@ const CALL_OVERHEAD: usize = 256;
 /// How long a caller waits after its deadline. The replica normally responds at the deadline.
 const GRACE: Duration = Duration::from_millis(1500);
 
+/// For whom a call is made.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// The call is rejected while the state is in dispute.
+    Client,
+    /// The host itself, for example to change the members. That is how an operator ends a dispute.
+    Host,
+}
+
 /// A call on its way to the replica.
 pub(crate) struct ClientCall {
     pub(crate) call: Call,
@@ -45,6 +54,7 @@ pub(crate) struct ClientCall {
     pub(crate) called: Micros,
     /// The loop records its latency. Otherwise the caller does.
     pub(crate) is_batched: bool,
+    pub(crate) caller: Caller,
     pub(crate) permit: OwnedSemaphorePermit,
 }
 
@@ -132,7 +142,7 @@ impl Handle {
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Outcome {
         let started = clock::now();
-        let outcome = match self.submit(started, call, None, within, steps).await {
+        let outcome = match self.submit(Caller::Client, call, None, within, steps).await {
             Ok(outcome) => outcome,
             Err(why) => return Outcome::NotCommitted(why),
         };
@@ -140,9 +150,14 @@ impl Handle {
         outcome
     }
 
-    /// A read barrier that no client waits for. Its latency is not recorded.
+    /// A read barrier that no client waits for. See [`Self::background_call`].
     pub async fn background_barrier(&self, within: Duration) -> Outcome {
-        let outcome = self.submit(clock::now(), Call::Barrier, None, within, None).await;
+        self.background_call(Call::Barrier, within).await
+    }
+
+    /// A call of the host's own. Its latency is not recorded, and it is also served during a dispute.
+    pub async fn background_call(&self, call: Call, within: Duration) -> Outcome {
+        let outcome = self.submit(Caller::Host, call, None, within, None).await;
         outcome.unwrap_or_else(Outcome::NotCommitted)
     }
 
@@ -155,19 +170,20 @@ impl Handle {
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Outcome {
         let call = Call::Propose { command };
-        let outcome = self.submit(clock::now(), call, Some(term), within, steps).await;
+        let outcome = self.submit(Caller::Client, call, Some(term), within, steps).await;
         outcome.unwrap_or_else(Outcome::NotCommitted)
     }
 
     /// Fails if the call did not reach the inbox.
     async fn submit(
         &self,
-        called: Micros,
+        caller: Caller,
         call: Call,
         term: Option<Term>,
         within: Duration,
         steps: Option<Arc<OnceLock<StageTimes>>>,
     ) -> Result<Outcome, Refusal> {
+        let called = clock::now();
         let is_write = is_write(&call);
         if is_write {
             Wait::BeforeProposal.pass().await;
@@ -181,7 +197,8 @@ impl Handle {
         };
         let outbox = Arc::default();
         let (reply, deadline) = (Reply::to(&outbox, 0, steps), deadline(called, within));
-        let call = ClientCall { call, term, deadline, reply, called, is_batched: false, permit };
+        let call =
+            ClientCall { call, term, deadline, reply, called, is_batched: false, caller, permit };
         self.enqueue([call].into_iter())?;
         if is_write {
             Wait::BeforeOutcome.pass().await;
@@ -224,7 +241,17 @@ impl Handle {
         let calls = calls.into_iter().map(|NumberedCall { number, call, within, steps }| {
             let permit = permits.split(weight(&call)).expect("this is a part of the total");
             let (reply, deadline) = (Reply::to(outbox, number, steps), deadline(called, within));
-            ClientCall { call, term: None, deadline, reply, called, is_batched: true, permit }
+            let caller = Caller::Client;
+            ClientCall {
+                call,
+                term: None,
+                deadline,
+                reply,
+                called,
+                is_batched: true,
+                caller,
+                permit,
+            }
         });
         // A loop that has ended must drop every reply, so they are all created first.
         self.enqueue(calls.collect::<Vec<_>>().into_iter()).ok();

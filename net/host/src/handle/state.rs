@@ -34,6 +34,8 @@ pub struct Published {
     /// ever acknowledged, so the restart cannot take a reader back in time. From then on it serves
     /// local reads even without a quorum.
     pub caught_up: bool,
+    /// Describes a divergence between the replicas that no majority settles. Clients are rejected meanwhile.
+    pub dispute: Option<String>,
     /// When it became leader, if it is the leader.
     #[doc(hidden)]
     pub leads_since: Option<Micros>,
@@ -65,6 +67,7 @@ impl Published {
             phase,
             replica,
             caught_up,
+            dispute: None,
             leads_since: None,
             write_stalled: false,
             keeping_up: Vec::new(),
@@ -95,7 +98,7 @@ impl Published {
             let is_fenced = replica.fenced.is_some();
             (replica.applied.last, replica.hard.term, replica.role, is_ready, is_fenced)
         });
-        (&self.phase, replica)
+        (&self.phase, self.dispute.is_some(), replica)
     }
 
     /// True if local reads may be served.
@@ -118,6 +121,11 @@ impl Published {
     /// `None` if the node may serve, else why not.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
+        self.not_caught_up().or_else(|| self.dispute.clone())
+    }
+
+    /// Like [`Self::not_ready`], but ignores a dispute. Only a member that runs can help to end one.
+    pub(crate) fn not_caught_up(&self) -> Option<String> {
         match (&self.phase, &self.replica) {
             // The replica has not published its first status yet.
             (Phase::Starting, _) | (Phase::Running, None) => {
@@ -137,8 +145,6 @@ impl Published {
 pub struct State {
     published: watch::Sender<Arc<Published>>,
     progress: watch::Sender<()>,
-    /// A divergence between the replicas that no majority settles.
-    dispute: RwLock<Option<String>>,
     /// For the handover, because the loop reads no state machine.
     preferred: RwLock<Preferred>,
     /// Members whose removal is not committed yet. It is written before the configuration without them is published.
@@ -151,7 +157,6 @@ impl State {
         Self {
             published: watch::Sender::new(Arc::new(first)),
             progress: watch::Sender::new(()),
-            dispute: RwLock::default(),
             preferred: RwLock::default(),
             leaving: RwLock::default(),
         }
@@ -176,7 +181,7 @@ impl State {
         let is_fenced = |it: &Published| {
             it.phase == Phase::Running && it.replica.as_ref().is_some_and(|it| it.fenced.is_some())
         };
-        self.wait_for(|it| it.not_ready().is_none() || it.is_ending() || is_fenced(it)).await
+        self.wait_for(|it| it.not_caught_up().is_none() || it.is_ending() || is_fenced(it)).await
     }
 
     /// Only the owner of the replica calls this, so updates do not race.
@@ -214,16 +219,6 @@ impl State {
 
     pub(crate) fn set_leaving(&self, leaving: BTreeMap<MemberId, String>) {
         *self.leaving.write().unwrap_or_else(PoisonError::into_inner) = leaving;
-    }
-
-    /// Describes a divergence between the replicas that no majority settles.
-    #[must_use]
-    pub fn dispute(&self) -> Option<String> {
-        self.dispute.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(crate) fn set_dispute(&self, why: Option<String>) {
-        *self.dispute.write().unwrap_or_else(PoisonError::into_inner) = why;
     }
 }
 

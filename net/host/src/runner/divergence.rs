@@ -1,8 +1,12 @@
-//! Reports the result of comparing the replicas' states.
+//! Reports the result of comparing the replicas' states, and keeps a disputed state from clients.
+//!
+//! Invariant: no client gets a value or an acknowledgement from a state that this member knows to be in dispute.
 
 use super::Runner;
 use crate::wording::Advice;
 use holdfast_consensus::comparison::Compared;
+use holdfast_consensus::fault::Refusal;
+use holdfast_consensus::message::Outcome;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::internal::Finding;
 use std::sync::atomic::Ordering;
@@ -29,17 +33,40 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Logs and publishes any new divergence.
-    pub(super) fn report_divergence(&mut self) {
+    /// True if the published status has missed the start or the end of a dispute about digests.
+    pub(super) fn is_dispute_news(&self) -> bool {
+        self.replica.compared().is_disputed() != self.has_reported_dispute
+    }
+
+    /// Replaces the outcome of a client's call if it comes from a disputed state.
+    pub(super) fn withhold_disputed(&self, outcome: Outcome) -> Outcome {
+        match outcome {
+            _ if !self.replica.compared().is_disputed() => outcome,
+            Outcome::Committed { .. } => Outcome::Unknown(Refusal::Disputed),
+            Outcome::Ready { .. } | Outcome::Confirmed(_) => {
+                Outcome::NotCommitted(Refusal::Disputed)
+            }
+            Outcome::NotCommitted(_) | Outcome::Unknown(_) => outcome,
+        }
+    }
+
+    /// Logs any new divergence, and describes the dispute if there is one.
+    pub(super) fn report_divergence(&mut self) -> Option<String> {
+        self.has_reported_dispute = self.replica.compared().is_disputed();
         let of_application = self.heed_application();
         let group = self.link.group;
         let prefix = || if group == 0 { String::new() } else { format!("group {group}: ") };
-        let Compared { dispute, odd, .. } = self.replica.compared();
+        let Compared { standing, dispute, odd, .. } = self.replica.compared();
         let members = self.replica.core().membership().1;
-        let why = dispute.as_ref().map(|difference| {
+        let why = standing.disputed_at.map(|at| {
+            let evidence = dispute.as_ref().map(|difference| difference.told(members));
+            let origin = match standing.is_copy {
+                true => " Its state is a copy from a snapshot, so it does not count.",
+                false => "",
+            };
             format!(
-                "replicas hold different states, and no majority says which is right: {}. {}",
-                difference.told(members),
+                "replicas hold different states, and no majority says which is right: {}.{origin} {}",
+                evidence.unwrap_or_else(|| format!("they differed at entry {at}")),
                 self.link.host.settings.front_end.advise(Advice::ResolveDispute)
             )
         });
@@ -69,6 +96,6 @@ impl<M: StateMachine> Runner<M> {
             );
         }
         self.handle.metrics.disputed.store(u64::from(why.is_some()), Ordering::Relaxed);
-        self.handle.state.set_dispute(why);
+        why
     }
 }

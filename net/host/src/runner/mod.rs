@@ -22,7 +22,7 @@ use crate::handle::inbox::{Inbox, Input};
 use crate::handle::milestones::{CallTimes, Milestones};
 use crate::handle::reply::{Outbox, Reply};
 use crate::handle::state::Phase;
-use crate::handle::{ClientCall, Handle, is_write};
+use crate::handle::{Caller, ClientCall, Handle, is_write};
 use crate::log_limiter::LogLimiter;
 use crate::metrics::labels::CALLER_LEFT;
 use crate::peer::{PeerEvent, reach};
@@ -77,6 +77,8 @@ struct PendingCall {
     times: CallTimes,
     is_batched: bool,
     is_write: bool,
+    /// Its outcome tells a client something about the state.
+    serves_client: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -112,6 +114,8 @@ pub(crate) struct Runner<M: StateMachine> {
     /// removed.
     past_members: BTreeMap<MemberId, Option<Micros>>,
     has_been_ready: bool,
+    /// The published status has a dispute about digests.
+    has_reported_dispute: bool,
     leads_since: Option<Micros>,
     log_limiter: LogLimiter,
     stopped: Option<StopReason>,
@@ -154,6 +158,7 @@ impl<M: StateMachine> Runner<M> {
             to_wake: Vec::new(),
             past_members: BTreeMap::new(),
             has_been_ready: false,
+            has_reported_dispute: false,
             leads_since: None,
             log_limiter: LogLimiter::default(),
             stopped: None,
@@ -280,10 +285,13 @@ impl<M: StateMachine> Runner<M> {
     }
 
     fn call(&mut self, call: ClientCall) {
-        let ClientCall { call, term, deadline, reply, called, is_batched, permit } = call;
+        let ClientCall { call, term, deadline, reply, called, is_batched, caller, permit } = call;
         self.handle.metrics.inbox_depth.fetch_sub(1, Ordering::Relaxed);
         let displaced = self.displaced.as_ref().map(|_| Refusal::NotLeader { hint: None });
-        if let Some(why) = self.is_stopping().then_some(Refusal::Stopping).or(displaced) {
+        let serves_client = caller == Caller::Client && !matches!(call, Call::Transfer { .. });
+        let is_disputed = serves_client && self.replica.compared().is_disputed();
+        let stopping = self.is_stopping().then_some(Refusal::Stopping);
+        if let Some(why) = stopping.or(displaced).or(is_disputed.then_some(Refusal::Disputed)) {
             if !reply.reject(why) {
                 self.handle.metrics.event(CALLER_LEFT);
             }
@@ -291,7 +299,8 @@ impl<M: StateMachine> Runner<M> {
         }
         let (ticket, times) = (self.ticket(), CallTimes { called, taken: self.now });
         let (reply, is_write) = (reply.taken(), is_write(&call));
-        let waiting = PendingCall { reply, times, is_batched, is_write, _permit: permit };
+        let waiting =
+            PendingCall { reply, times, is_batched, is_write, serves_client, _permit: permit };
         if matches!(call, Call::Barrier) {
             self.waiting.entry(self.barriers.join(ticket, deadline)).or_default().push(waiting);
         } else if let (Some(term), Call::Propose { command }) = (term, &call) {
@@ -354,6 +363,10 @@ impl<M: StateMachine> Runner<M> {
             }
         }
         self.effects = effects;
+        if self.is_dispute_news() {
+            // Local reads do not pass through this loop.
+            self.publish();
+        }
         self.to_wake.drain(..).for_each(|outbox| outbox.wake());
     }
 
@@ -371,6 +384,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     fn respond(&mut self, waiting: PendingCall, outcome: Outcome) {
+        let outcome = if waiting.serves_client { self.withhold_disputed(outcome) } else { outcome };
         let metrics = &self.handle.metrics;
         if waiting.is_batched {
             metrics.calls.note(self.now.saturating_sub(waiting.times.called));
@@ -441,13 +455,14 @@ impl<M: StateMachine> Runner<M> {
             self.past_members.values_mut().for_each(|at| *at = at.or(Some(self.now)));
             self.past_members.extend(status.membership.names.keys().map(|id| (*id, None)));
         }
-        self.report_divergence();
+        let dispute = self.report_divergence();
         let core = self.replica.core();
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);
         self.handle.state.set_leaving(core.leaving());
         self.link.update_hello(&self.replica, &status);
         self.has_been_ready |= status.not_ready.is_none();
         self.handle.state.update(|p| {
+            p.dispute = dispute;
             p.write_stalled = core.write_stalled();
             p.keeping_up = core.keeping_up(self.now);
             p.slow_disk = core.slow_disk();

@@ -30,6 +30,8 @@ pub(crate) enum Condition<'a> {
     Fenced(&'a str),
     /// A rival cluster takes precedence.
     Displaced(&'a str),
+    /// The replicas differ, and no state is known to be right.
+    Disputed(&'a str),
     Stopping,
     Removed,
     Stopped(&'a str),
@@ -75,7 +77,7 @@ impl<'a> Condition<'a> {
                 elsewhere(&format!("this node takes no part in a cluster yet ({why})"))
             }
             Self::Fenced(why) => elsewhere(&format!("this member is fenced: {why}")),
-            Self::Displaced(why) => why.to_owned(),
+            Self::Displaced(why) | Self::Disputed(why) => why.to_owned(),
             Self::Stopping => elsewhere("the node is stopping"),
             Self::Removed => elsewhere("this member was removed from the cluster"),
             Self::Stopped(why) => elsewhere(&format!("the replica stopped: {why}")),

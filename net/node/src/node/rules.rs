@@ -2,6 +2,7 @@
 
 use super::Node;
 use bytes::Bytes;
+use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 pub use holdfast_controller::records::{Joining, Kept, Rules, SILENCE_MIN};
 use holdfast_fsm::{Answer, Command};
@@ -21,7 +22,8 @@ pub(crate) async fn replace_key(
 ) -> bool {
     let command = Command::KvCas { key: key.into(), expected, value: value.into() };
     let Ok(command) = command.encode_unique(None, node.request_id()) else { return false };
-    match node.propose(command, TIMEOUT).await {
+    // The record of a group changes with the members, and so also during a dispute.
+    match node.host.primary.background_call(Call::ProposeUnique { command }, TIMEOUT).await {
         Outcome::Committed { result, .. } => {
             Answer::decode(&result).is_ok_and(|answer| answer == Answer::KvStored)
         }

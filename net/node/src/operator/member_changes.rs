@@ -6,7 +6,7 @@
 use super::goals;
 use crate::error::{Error, Kind};
 use crate::node::{MembershipOutcome, MembershipRequest, Node};
-use crate::store::{newest_view, open_view, reading, scanning};
+use crate::store::{despite_dispute, newest_view, reading, scanning};
 use futures_util::FutureExt;
 use holdfast_consensus::Membership;
 use holdfast_controller::ownership::Ownership;
@@ -54,7 +54,7 @@ impl Node {
 
     /// The open goals, as far as this replica knows.
     pub async fn member_goals(&self) -> Result<Vec<MemberGoal>, Error> {
-        Ok(reading(&open_view(self, true)?, MemberGoals::read).await??.0)
+        Ok(reading(&despite_dispute::open_view(self, true)?, MemberGoals::read).await??.0)
     }
 
     async fn record_goal(
@@ -63,6 +63,10 @@ impl Node {
         [from, to]: [Membership; 2],
         recording: &Recording,
     ) -> Result<(), Error> {
+        // A disputed state records nothing, and the change may be the remedy. It then lasts only while it is requested.
+        if self.dispute().is_some() {
+            return Ok(());
+        }
         let epoch = newest_view(self, None).await?.held()?.state_epoch;
         let goal = MemberGoal::of(request, &from, &to, epoch);
         let record = |goals: &mut MemberGoals| {

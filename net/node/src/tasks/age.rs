@@ -2,7 +2,6 @@
 
 use crate::node::{Node, Phase};
 use holdfast_env as env;
-use holdfast_host::clock::Moment;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,10 +34,7 @@ pub(super) async fn run(node: Arc<Node>) {
             published.replica.as_ref().is_some_and(|replica| replica.fenced.is_none());
         let is_due = left > 0 || node.age().is_none_or(|age| age >= IDLE_EVERY);
         if is_due && takes_calls {
-            let started = Moment::now();
-            // No client waits for this barrier, so it is left out of the latency metrics.
-            let outcome = node.host.primary.background_barrier(TIMEOUT).await;
-            node.note_barrier(started, &outcome);
+            node.background_barrier(TIMEOUT).await;
         }
     }
 }

@@ -140,6 +140,16 @@ impl<'a> GroupRequest<'a> {
         group: &Group<RealStore>,
         level: Consistency,
     ) -> Result<(), Error> {
+        self.fresh_despite_dispute(group, level).await?;
+        group.status().dispute.clone().map_or(Ok(()), |why| Err(Error::not_ready(why)))
+    }
+
+    /// Like [`Self::fresh`], but a local export may read a disputed state.
+    pub(super) async fn fresh_despite_dispute(
+        &self,
+        group: &Group<RealStore>,
+        level: Consistency,
+    ) -> Result<(), Error> {
         if level == Consistency::Local {
             return group
                 .status()

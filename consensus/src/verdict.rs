@@ -1,28 +1,38 @@
-//! Decides a comparison of the members' states, given their hashes at one entry.
+//! Decides a comparison of the members' states, given their hashes at one entry. The replicas' digests and the hashes
+//! of an application's state are both judged here.
 //!
 //! A *witness* has computed its state itself, or has had it confirmed since it installed a snapshot.
 //!
 //! Invariant: a hash is agreed only if witnesses that are a majority of the voters have it, or if all voters have it and
 //! no witness has reported another. So a damaged state does not gain a majority by being copied.
 
-use holdfast_consensus::quorum::reached;
-use holdfast_consensus::{MemberId, Membership};
+use crate::quorum::reached;
+use crate::types::{Index, MemberId, Membership};
 use std::collections::BTreeMap;
+
+/// What the comparisons have established about one member's state. It must outlast a restart.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The state has come from a snapshot, and no comparison has confirmed it since.
+    pub is_copy: bool,
+    /// The states differed at this entry, and no comparison has found the right one since.
+    pub disputed_at: Option<Index>,
+}
 
 /// What one member has computed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct Report<H = u64> {
     /// The hash of its state.
-    pub hash: u64,
+    pub hash: H,
     /// False if its state is an unconfirmed copy.
     pub is_witness: bool,
 }
 
-/// The result of a comparison. It reaches the members as a log entry.
+/// The result of a comparison.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Verdict<H = u64> {
     /// The right state has this hash.
-    Agreed(u64),
+    Agreed(H),
     /// The states differ, and nothing shows which is right.
     Disputed,
 }
@@ -31,16 +41,17 @@ pub enum Verdict {
 ///
 /// While more reports are expected, it finds only a hash that they cannot overturn.
 #[must_use]
-pub fn decide(
+pub fn decide<H: Copy + Eq>(
     members: &Membership,
-    reports: &BTreeMap<MemberId, Report>,
+    reports: &BTreeMap<MemberId, Report<H>>,
     expects_more: bool,
-) -> Option<Verdict> {
+) -> Option<Verdict<H>> {
     // A learner does not vote, but it may have the only correct state.
-    let counts =
-        |(member, report): &(&MemberId, &Report)| members.is_voter(**member) || report.is_witness;
+    let counts = |(member, report): &(&MemberId, &Report<H>)| {
+        members.is_voter(**member) || report.is_witness
+    };
     let hashes = Vec::from_iter(reports.iter().filter(counts).map(|(_, report)| report.hash));
-    let is_witnessed = |hash: &&u64| {
+    let is_witnessed = |hash: &&H| {
         let witness = Report { hash: **hash, is_witness: true };
         reached(members, |member| u64::from(reports.get(&member) == Some(&witness))) == 1
     };
