@@ -1,6 +1,7 @@
 //! Automatic joins, replacements, and directories that were rolled back.
 
 use crate::common::nodes::formed;
+use crate::common::streams::{group, said};
 use crate::common::{
     Cluster, Testbed, binary, disk, eventually, http, kill, listens, sleep, stderr, wait_not_ready,
 };
@@ -184,6 +185,30 @@ fn a_known_copy_elects_no_shorter_log_than_that_of_a_leader_that_has_crashed() {
     sleep(Duration::from_secs(20));
     serves_the_write(&trio);
     trio.all_ready();
+}
+
+#[test]
+fn a_copy_of_the_streams_elects_no_shorter_log_than_that_of_a_leader_that_has_crashed() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    said(&trio, "create orders");
+    trio.cluster(0, &["rules", "--prefer-leaders", "n1"]);
+    eventually("n1 leads the streams", || (group(&trio, 1)?["leader"] == "n1").then_some(()));
+    sleep(Duration::from_secs(1));
+    trio.stop(2);
+    let backup = dir.path().join("backup");
+    disk::copy(trio.data(1), &backup).expect("copied");
+    said(&trio, "append orders acknowledged");
+    trio.kill(0);
+    trio.kill(1);
+    put_back(&trio, 1, &backup);
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
+    // It has forgotten the acknowledgement, and is the last to campaign.
+    trio.start(0, binary(), &["--election-min-ms", "10000"]);
+    sleep(Duration::from_secs(60));
+    let events = said(&trio, "read orders");
+    assert!(events.contains("acknowledged"), "{events}");
 }
 
 #[test]

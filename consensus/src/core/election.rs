@@ -41,6 +41,7 @@ use super::deferred::DeferredReply;
 use super::role::{Candidate, Follower, PreCandidate, Role, Transition};
 use super::shared::Shared;
 use super::transfer::Applying;
+use crate::duty::rollback::VoteFloor;
 use crate::event::Event;
 use crate::marks::Dropped;
 use crate::message::{EARLY, Message};
@@ -519,12 +520,27 @@ impl Core {
         }
     }
 
-    /// Holdfast extension: this member may have lost entries up to `floor`, so it helps to elect
-    /// only a member whose log is at least as recent. That includes itself.
+    /// Holdfast extension: this member may have lost votes and entries up to `floor`. It counts its vote in that term as
+    /// cast, and helps to elect only a member whose log is at least as recent. That includes itself.
     ///
-    /// Invariant (Leader Completeness): no vote relies on a log that lacks what it has acknowledged.
-    pub(crate) const fn set_vote_floor(&mut self, floor: LogId) {
-        self.shared.vote_floor = floor;
+    /// Invariant (Election Safety, Leader Completeness): it does not vote twice in a term, and no vote relies on a log
+    /// that lacks what it has acknowledged.
+    pub(crate) fn set_vote_floor(&mut self, floor: VoteFloor) {
+        let shared = &mut self.shared;
+        shared.vote_floor = floor.last;
+        let hard = shared.hard();
+        let may_vote_again = hard.term == floor.term && hard.voted_for.is_none();
+        if !shared.fenced && (hard.term < floor.term || may_vote_again) {
+            shared.set_hard(HardState { term: floor.term, voted_for: Some(shared.config.member) });
+        }
+    }
+
+    /// True once a restart would keep to this floor without being told.
+    #[must_use]
+    pub fn has_stored(&self, floor: VoteFloor) -> bool {
+        let HardState { term, voted_for } = self.shared.disk.hard();
+        let has_voted = term > floor.term || term == floor.term && voted_for.is_some();
+        has_voted && self.durable_last() >= floor.last
     }
 
     /// The floor, while this member's own log is below it.

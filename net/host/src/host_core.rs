@@ -20,7 +20,7 @@ use holdfast_consensus::fault::HasRemedy;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::quorum::reached;
 use holdfast_consensus::replica::{Lag, ReplicaConfig, SnapshotPolicy};
-use holdfast_consensus::{LogId, MemberId, Membership};
+use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;
 use holdfast_log::{HomeOptions, LogOptions};
 use std::collections::BTreeMap;
@@ -154,8 +154,6 @@ pub struct HostCore {
     /// Includes the builds that an earlier process stored.
     pub(crate) builds: Mutex<Builds>,
     pub(crate) copied_groups: CopiedGroups,
-    /// Set by the rollback check of group 0.
-    pub(crate) vote_floor: OnceLock<LogId>,
     pub(crate) questions: Questions,
     pub(crate) upgrade_grace: UpgradeGrace,
     /// True until the comparison that follows a start has ended, or has turned out to be needless.
@@ -184,7 +182,6 @@ impl HostCore {
             pending: Mutex::default(),
             builds: Mutex::new(builds),
             copied_groups,
-            vote_floor: OnceLock::new(),
             questions: Questions::default(),
             upgrade_grace: UpgradeGrace::default(),
             is_checking_state: AtomicBool::new(false),
@@ -235,6 +232,12 @@ impl HostCore {
     /// True for this member, and for a connected one that accepts questions.
     pub(crate) fn can_ask(&self, member: MemberId) -> bool {
         self.member() == Some(member) || self.peers.accepts_admin(member)
+    }
+
+    /// Why an additional group does not start, if its folder is a copy that waits for other voters.
+    #[must_use]
+    pub fn copy_waits(&self, group: u64) -> Option<String> {
+        self.copied_groups.waiting_reason(group)
     }
 
     /// Sets the registry. Call it once, before the replica starts.

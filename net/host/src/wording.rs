@@ -104,7 +104,8 @@ impl FrontEnd {
             ),
             (Advice::ResolveDispute, Self::Executable | Self::Broker) => "Clients are rejected until a majority agrees, so \
                 start the members that are down. If that does not decide it, compare the states with `holdfast export --local`. \
-                Removing the members that are lost, and then those whose state is wrong, ends the dispute".into(),
+                Then remove the lost members with `holdfast cluster forget`, and those whose state is wrong with `holdfast cluster \
+                leave`, which ends the dispute".into(),
             (Advice::ResolveDispute, Self::Host) => "Calls are rejected until a majority agrees, so start the members that \
                 are down. If that does not decide it, remove the members that are lost, and then those whose state is wrong. \
                 Keep their directories".into(),

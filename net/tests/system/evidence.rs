@@ -221,11 +221,16 @@ fn a_copied_group_waits_for_its_voters_even_after_a_restart() {
         let (members, [first, second, third]) = places().await;
         let pair = [start_one(&new, &members, 1, second), start_one(&new, &members, 2, third)];
         all_ready(&pair).await;
-        let mut opening = std::pin::pin!(open(&pair[1].node, 1));
+        let opening = async { tokio::join!(open(&pair[0].node, 1), open(&pair[1].node, 1)).1 };
+        let mut opening = std::pin::pin!(opening);
+        // A node that has not opened the group cannot say how far its log reaches.
+        let n1 = start_one(&new, &members, 0, first);
+        all_ready(std::slice::from_ref(&n1)).await;
         let early = tokio::time::timeout(Duration::from_secs(2), &mut opening).await;
-        assert!(early.is_err(), "the group runs before n1 has been heard");
-        let _n1 = start_one(&new, &members, 0, first);
-        let group = opening.await.expect("it lacks nothing");
+        assert!(early.is_err(), "the group runs before n1 has reported its log");
+        let why = pair[1].node.host().copy_waits(1).expect("it says why");
+        assert!(why.contains("waits for n1 to"), "{why}");
+        let group = tokio::join!(opening, open(&n1.node, 1)).0.expect("it lacks nothing");
         assert_eq!(group.status().replica.fenced, None);
     });
 }

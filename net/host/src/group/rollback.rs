@@ -8,28 +8,54 @@
 use crate::host_core::HostCore;
 use crate::peer::groups::LocalMember;
 use crate::runner::rollback::RollbackDetector;
-use holdfast_consensus::Recovered;
-use holdfast_consensus::duty::rollback::awaited_by_copy;
+use holdfast_consensus::duty::rollback::{VoteFloor, awaited_by_copy};
+use holdfast_consensus::{MemberId, Membership, Recovered};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The nodes that a member whose folder is a copy still waits for. Every hello carries the records of
-/// all groups, so a node counts even if it does not run this one.
-pub(super) fn awaited_nodes(
-    host: &HostCore,
-    local: LocalMember,
-    recovered: &Recovered,
-) -> Vec<String> {
-    let is_copy = host.copied_groups.lock().contains(&local.group);
-    let latest = recovered.memberships.last().filter(|_| is_copy && recovered.fenced.is_none());
-    let Some((_, members)) = latest else { return Vec::new() };
-    let nodes = host.membership();
-    let met = host.peers.known_peers();
-    awaited_by_copy(members, local.member, |voter| {
-        let name = members.name_of(voter);
-        // A node that has left the cluster has left its groups too, and will never respond.
-        let mut on_node = nodes.names.iter().filter(|(_, node)| **node == name).peekable();
-        on_node.peek().is_none() || on_node.any(|(node, _)| met.contains_key(node))
-    })
+/// The logs that the other nodes have reported to a member whose folder is a copy.
+#[derive(Default)]
+pub(super) struct HeardLogs(BTreeMap<String, VoteFloor>);
+
+impl HeardLogs {
+    /// Asks the peers again. One counts once it has opened the group, even if it waits itself.
+    pub(super) async fn collect(&mut self, host: &HostCore, group: u64) {
+        for (name, introduction) in host.peers.introductions(host.settings.election_timeout()).await
+        {
+            let log = match introduction.group_logs {
+                Some(logs) => logs.into_iter().find(|(of, _)| *of == group).map(|(_, log)| log),
+                // A node of the previous release has only its peer records.
+                None => Some(VoteFloor::default()),
+            };
+            self.0.extend(log.map(|log| (name, log)));
+        }
+    }
+
+    /// The nodes that the copy still waits for.
+    pub(super) fn awaited(
+        &self,
+        host: &HostCore,
+        me: MemberId,
+        members: &Membership,
+    ) -> Vec<String> {
+        let nodes = host.membership();
+        awaited_by_copy(members, me, |voter| {
+            let name = members.name_of(voter);
+            // A node that has left the cluster has left its groups too, and will never respond.
+            self.0.contains_key(&name) || !nodes.names.values().any(|node| *node == name)
+        })
+    }
+
+    /// The voters of the cluster count too, because the group may have followed them since the copy was made.
+    pub(super) fn floor(&self, host: &HostCore, members: &Membership) -> VoteFloor {
+        let nodes = host.membership();
+        let votes_in = |members: &Membership, name: &String| {
+            members.names.iter().any(|(id, known)| known == name && members.is_voter(*id))
+        };
+        let voters =
+            self.0.iter().filter(|(name, _)| votes_in(members, name) || votes_in(&nodes, name));
+        VoteFloor::covering(voters.map(|(_, log)| *log))
+    }
 }
 
 /// Collects the peers' records, and returns why the member must be fenced, if it must.

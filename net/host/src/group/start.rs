@@ -16,8 +16,9 @@ use crate::runner::lanes::Workers;
 use crate::runner::link::Link;
 use crate::runner::rollback::RollbackDetector;
 use crate::runner::{OnDivergence, Opened, RealLog, Runner};
+use holdfast_consensus::duty::rollback::VoteFloor;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{ClusterId, Recovered};
+use holdfast_consensus::{ClusterId, Membership, Recovered};
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
 use holdfast_log::startup::{Directory, open_replica};
@@ -30,6 +31,8 @@ use tokio::sync::watch;
 
 /// The pause between two checks while a group waits to start.
 const POLL_EVERY: Duration = Duration::from_millis(50);
+/// A copy asks its peers less often, because each question is a new handshake.
+const POLLS_PER_HANDSHAKE: u32 = 5;
 /// The limit of one group's in-flight calls, in bytes.
 const CALL_BYTES: usize = 32 << 20;
 
@@ -45,6 +48,7 @@ impl Drop for Reservation {
         if let Some(port) = &self.port {
             self.host.peers.close_port(port);
         }
+        self.host.peers.present_group_log(self.group, None);
         self.host.groups.release(self.group);
     }
 }
@@ -90,7 +94,6 @@ pub async fn start<D: GroupDirectory, M: StateMachine, E: Display>(
     })
     .await?;
     let (mut home, local) = join_or_check(host, group, &dir, home).await?;
-    host.copied_groups.lock().remove(&group);
     let detector = RollbackDetector::of(host, group, &home.recovered());
     let (config, seed) =
         (host.settings.replica(local.member), clock::random_u64().map_err(GroupError::Random)?);
@@ -102,6 +105,9 @@ pub async fn start<D: GroupDirectory, M: StateMachine, E: Display>(
     })
     .await?;
     opened.replica.set_snapshot_policy(host.settings.snapshot_policy);
+    if let Some(floor) = host.copied_groups.floor(group) {
+        opened.replica.set_vote_floor(floor);
+    }
     let (sender, inbox) = inbox();
     let handle = Handle::of_group(sender, Arc::clone(&host.metrics), CALL_BYTES);
     let to_loop = handle.clone();
@@ -158,17 +164,22 @@ async fn join_or_check<D: GroupDirectory>(
     host: &HostCore,
     group: u64,
     dir: &Path,
-    home: D,
+    mut home: D,
 ) -> Result<(D, LocalMember), GroupError> {
     // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
     let was_member = home.is_formed();
+    let Recovered { hard, last, .. } = home.recovered();
+    host.peers.present_group_log(group, Some(VoteFloor { term: hard.term, last }));
     let mut home =
         if was_member { home } else { bootstrap_or_join(host, group, dir, home).await? };
     let local = local_member(host, group, dir, home.identity())?;
     let recovered = home.recovered();
-    if was_member {
-        wait_for_voters(host, local, &recovered).await?;
-    }
+    let is_copy = was_member && recovered.fenced.is_none() && host.copied_groups.contains(group);
+    let floor = match recovered.memberships.last().filter(|_| is_copy) {
+        Some((_, members)) => Some(wait_for_voters(host, local, members).await?),
+        None => None,
+    };
+    host.copied_groups.set_floor(group, floor);
     if was_member && let Some(why) = rollback::check(host, local, &recovered).await {
         tracing::error!(group, "this member of group {group} is fenced: {why}");
         let dir = dir.to_path_buf();
@@ -183,21 +194,26 @@ async fn join_or_check<D: GroupDirectory>(
 async fn wait_for_voters(
     host: &HostCore,
     local: LocalMember,
-    recovered: &Recovered,
-) -> Result<(), GroupError> {
+    members: &Membership,
+) -> Result<VoteFloor, GroupError> {
     let group = local.group;
     let log_limiter = LogLimiter::default();
     let mut stopping = host.groups.stopping();
+    let mut heard = rollback::HeardLogs::default();
     loop {
-        let awaited = rollback::awaited_nodes(host, local, recovered);
+        heard.collect(host, group).await;
+        let awaited = heard.awaited(host, local.member, members);
         if awaited.is_empty() {
-            return Ok(());
+            return Ok(heard.floor(host, members));
         }
         let why = waiting_reason(&awaited);
         if log_limiter.is_news("awaited", &why) {
             tracing::warn!(group, "group {group} does not start yet: {why}");
         }
-        pause(&mut stopping, group).await?;
+        host.copied_groups.set_awaited(group, awaited);
+        for _ in 0..POLLS_PER_HANDSHAKE {
+            pause(&mut stopping, group).await?;
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use super::groups::LocalMember;
 use super::open::{DialTarget, Opener};
 use super::remote::Peer;
 use super::{Peers, Shared};
+use holdfast_consensus::duty::rollback::VoteFloor;
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::peer_records::{PeerRecord, PeerRecords};
 use holdfast_consensus::wire::Introduction;
@@ -25,6 +26,8 @@ struct GroupEntry {
     records: PeerRecords,
     /// Empty until the group has run in this process.
     members: Vec<MemberId>,
+    /// The durable term and log of the local member, while its directory is open.
+    log: Option<VoteFloor>,
 }
 
 /// Peer records by group number.
@@ -87,6 +90,11 @@ impl GroupRecords {
         }
     }
 
+    /// The logs of the groups that are open here.
+    pub(super) fn logs(&self) -> Vec<(u64, VoteFloor)> {
+        self.lock().iter().filter_map(|(group, entry)| Some((*group, entry.log?))).collect()
+    }
+
     /// Returns the record about one member of one group.
     pub(super) fn of(&self, group: u64, member: MemberId) -> Option<PeerRecord> {
         self.lock().get(&group)?.records.all().find(|record| record.of == member).copied()
@@ -105,9 +113,9 @@ impl GroupRecords {
     }
 }
 
-/// Fetches a peer's current records with a new handshake. The hellos of its open connections may be
+/// Fetches a peer's current introduction with a new handshake. The hellos of its open connections may be
 /// too old.
-async fn fetch_records(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRecord)> {
+async fn fetch(shared: Arc<Shared>, peer: Arc<Peer>) -> (String, Introduction) {
     let mut opener = Opener::new(&shared, &peer, SendLane::Urgent);
     loop {
         let next = peer.addresses().next();
@@ -118,7 +126,7 @@ async fn fetch_records(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRe
                 // Our hello may have replaced the peer's records about us, so it sends them only
                 // once. Process them now.
                 drop(shared.on_connect(&handshake));
-                return handshake.introduction.in_groups;
+                return (handshake.peer.name, handshake.introduction);
             }
         }
         env::sleep(shared.setup.pace.retry).await;
@@ -126,27 +134,35 @@ async fn fetch_records(shared: Arc<Shared>, peer: Arc<Peer>) -> Vec<(u64, PeerRe
 }
 
 impl Peers {
+    /// The current introductions of the peers that respond in time, by name.
+    pub(crate) async fn introductions(&self, within: Duration) -> Vec<(String, Introduction)> {
+        let mut fetches = Vec::new();
+        for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
+            // The transport may adopt a connection that this attempt leaves unfinished.
+            let _entered = self.shared.runtime.enter();
+            fetches.push(env::spawn(timeout(within, fetch(Arc::clone(&self.shared), peer))));
+        }
+        env::join_all(fetches).await.into_iter().flatten().collect()
+    }
+
     /// Collects the records about a local member from this node and from every peer that responds
-    /// in time.
+    /// in time. A peer that is down delivers its records when it reconnects.
     pub(crate) async fn collect_records(
         &self,
         identity: LocalMember,
         within: Duration,
     ) -> Vec<PeerRecord> {
         let LocalMember { group, member, .. } = identity;
-        let mut fetches = Vec::new();
-        for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
-            // The transport may adopt a connection that this attempt leaves unfinished.
-            let _entered = self.shared.runtime.enter();
-            fetches
-                .push(env::spawn(timeout(within, fetch_records(Arc::clone(&self.shared), peer))));
-        }
-        // A peer that is down delivers its records when it reconnects.
-        let responses: Vec<_> =
-            env::join_all(fetches).await.into_iter().flatten().flatten().collect();
+        let introductions = self.introductions(within).await;
+        let responses = Vec::from_iter(introductions.into_iter().flat_map(|(_, it)| it.in_groups));
         records_about((group, member), &responses)
             .chain(self.shared.in_groups.of(group, member))
             .collect()
+    }
+
+    /// Sets what later hellos say about the log of an additional group.
+    pub(crate) fn present_group_log(&self, group: u64, log: Option<VoteFloor>) {
+        self.shared.in_groups.lock().entry(group).or_default().log = log;
     }
 
     /// Returns this node's peer records for additional groups.

@@ -11,6 +11,7 @@ use crate::host_core::rollback_reason;
 use crate::peer::groups::Port;
 use crate::peer::{Configured, reach};
 use holdfast_consensus::comparison::DigestReport;
+use holdfast_consensus::duty::rollback::VoteFloor;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::fault::{Problem, Remedy};
 use holdfast_consensus::job::ReplicaInput;
@@ -125,7 +126,10 @@ impl Link {
         replica: &Replica<RealLog, M>,
         status: &ReplicaStatus,
     ) {
-        let Kind::Primary { named, dialled, .. } = &mut self.kind else { return };
+        let Kind::Primary { named, dialled, .. } = &mut self.kind else {
+            let log = VoteFloor { term: replica.core().durable_term(), last: status.proved };
+            return self.host.peers.present_group_log(self.group, Some(log));
+        };
         let (peers, core, members) = (&self.host.peers, replica.core(), &status.membership);
         // Compaction may have removed the entry that named this member.
         *named = Some(core.named_at()).filter(|at| *at > Index(0)).unwrap_or(*named);

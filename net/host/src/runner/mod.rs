@@ -460,6 +460,7 @@ impl<M: StateMachine> Runner<M> {
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);
         self.handle.state.set_leaving(core.leaving());
         self.link.update_hello(&self.replica, &status);
+        self.link.host.copied_groups.on_progress(self.link.group, core);
         self.has_been_ready |= status.not_ready.is_none();
         self.handle.state.update(|p| {
             p.dispute = dispute;

@@ -197,7 +197,9 @@ impl Startup {
         machine: M,
     ) -> Result<Stopped<M>, HostError> {
         let Self { host, inbox, executor, .. } = self;
-        replica.set_vote_floor(host.vote_floor.get().copied().unwrap_or_default());
+        if let Some(floor) = host.copied_groups.floor(0) {
+            replica.set_vote_floor(floor);
+        }
         replica.allow_lag(host.settings.lag);
         replica.set_snapshot_policy(host.settings.snapshot_policy);
         let link = Link::primary(

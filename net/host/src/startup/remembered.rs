@@ -74,7 +74,7 @@ impl Contents {
             records: peers.memories(),
             in_groups: peers.group_records(),
             history: Some(history(&peers.me())),
-            copied_groups: host.copied_groups.lock().clone(),
+            copied_groups: host.copied_groups.additional(),
         }
     }
 
@@ -301,10 +301,9 @@ fn persist(host: &HostCore) -> io::Result<Contents> {
     write(&host.settings.data_dir, &contents).map(|()| contents)
 }
 
-/// True until the log of a copy has reached its vote floor. A new file would hide the copy from the next start.
+/// True until a copy has stored its vote floor. A new file would hide the copy from the next start.
 fn must_remain_a_copy(host: &HostCore) -> bool {
-    let durable = host.primary.state.get().replica.as_ref().map(|replica| replica.proved);
-    host.vote_floor.get().is_some_and(|floor| durable.unwrap_or_default() < *floor)
+    host.copied_groups.contains(0)
 }
 
 /// Persists the last changes during a graceful shutdown.

@@ -49,7 +49,7 @@ impl Startup {
                 Some(Event::Gone(_)) | None => {}
             }
         }
-        host.vote_floor.get_or_init(|| check.vote_floor());
+        host.copied_groups.set_floor(0, check.vote_floor());
         host.primary.state.update(|published| published.phase = Phase::Starting);
         Ok(true)
     }

@@ -12,6 +12,7 @@ use holdfast_controller::retention::Retention;
 use holdfast_env as env;
 use holdfast_fsm::View;
 use holdfast_host::internal::LogLimiter;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,6 +63,16 @@ impl GroupNumber {
     }
 }
 
+/// Keeps the status current while a copy of the group waits for other voters.
+async fn report_awaited_voters(node: &Node, number: u64) -> Infallible {
+    loop {
+        env::sleep(POLL_EVERY).await;
+        if let Some(why) = node.host.copy_waits(number) {
+            node.streams().set_unavailable(number, format!("it is starting: {why}"));
+        }
+    }
+}
+
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut wanted, log_limiter) =
@@ -75,6 +86,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             biased;
             opened = open_store(&node, number) => opened,
             () = wanted.wait_for_change(Some(number)) => continue,
+            never = report_awaited_voters(&node, number) => match never {},
         };
         let why = match opened {
             Ok(group) => {
