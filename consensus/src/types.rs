@@ -225,6 +225,13 @@ impl Membership {
         self.members() == [member]
     }
 
+    /// True if a majority of each voter set remains when any one member fails.
+    #[must_use]
+    pub fn tolerates_a_failure(&self) -> bool {
+        let is_large = |voters: &[MemberId]| voters.len() >= 3;
+        is_large(&self.voters) && (self.outgoing.is_empty() || is_large(&self.outgoing))
+    }
+
     /// True if the member is the only voter in both voter sets, and therefore a quorum by itself.
     #[must_use]
     pub fn is_sole_voter(&self, member: MemberId) -> bool {

@@ -128,7 +128,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// The index through which the state is durable without the log.
     pub(super) fn covered_index(&self) -> Index {
-        match self.snapshots_on_demand() {
+        // The state machine decides by the applied configuration, but a smaller one is in force once it is in the log.
+        match self.snapshots_on_demand() && self.core.membership().1.tolerates_a_failure() {
             true => self.apply.applied.durable.index,
             false => self.snapshot_index(),
         }

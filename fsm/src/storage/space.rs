@@ -21,7 +21,7 @@ use super::budget::{HALF_EMPTY_FACTOR, SHORT_HISTORY_BYTES};
 use super::{Density, Engine, Meta, disk_fault};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{LogReader, SnapshotStore};
-use holdfast_consensus::{Index, MemberId, Membership};
+use holdfast_consensus::{Index, Membership};
 use holdfast_log::disk::{Disk, is_full};
 use holdfast_log::{Reader, SnapshotFiles};
 use std::io;
@@ -35,8 +35,6 @@ const BALLAST_DIVISOR: u64 = 96;
 /// With this many times the state free, the space of a snapshot is held only for a short history. If another program
 /// fills the volume at once, the cluster trims the rest. If it does so gradually, there is time to reserve more.
 const AMPLE_FACTOR: u64 = 4;
-/// With this many voters, a majority keeps running while a member gets its state from a peer.
-const ON_DEMAND_VOTERS_MIN: usize = 3;
 /// A measurement may fail for this long, for example for lack of file descriptors. The group is then low.
 const UNMEASURED_SECONDS_MAX: u64 = 30;
 /// A group is at rest after this many quiet seconds, plus one for each [`REST_BYTES`] of its state.
@@ -155,11 +153,9 @@ impl<D: Disk> Space<D> {
 
     /// The one decision between standing snapshots and snapshots on demand, from the applied configuration.
     pub(crate) fn choose_snapshots(&mut self, membership: &Membership) {
-        let Membership { voters, outgoing, .. } = membership;
-        let is_large = |voters: &[MemberId]| voters.len() >= ON_DEMAND_VOTERS_MIN;
-        self.status.snapshots_on_demand = self.may_omit_snapshots
-            && is_large(voters)
-            && (outgoing.is_empty() || is_large(outgoing));
+        // A majority must keep running while a member gets its state from a peer.
+        self.status.snapshots_on_demand =
+            self.may_omit_snapshots && membership.tolerates_a_failure();
     }
 
     fn snapshots(&self) -> Option<&SnapshotFiles<D>> {
@@ -499,7 +495,7 @@ mod tests {
     }
 
     fn open(disk: &MemDisk) -> (Log<MemDisk>, Space<MemDisk>) {
-        let owner = Owner { member: MemberId(1), ..Owner::default() };
+        let owner = Owner { member: holdfast_consensus::MemberId(1), ..Owner::default() };
         let options = LogOptions { segment_bytes: SEGMENT_BYTES };
         let log = Log::open(disk.clone(), owner, options).expect("the disk works");
         let mut space = Space::new(disk.clone(), 0);

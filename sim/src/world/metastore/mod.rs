@@ -120,6 +120,7 @@ impl Subject for Metadata {
 
     fn begin(world: &mut World) {
         world.begin_commands();
+        world.draw_snapshots_on_demand();
     }
 
     fn on_rest(world: &mut World) {
