@@ -21,6 +21,7 @@ mod connections;
 mod conventions;
 mod determinism;
 mod directories;
+mod disputes;
 mod endpoints;
 mod etcd;
 mod etcd_access;

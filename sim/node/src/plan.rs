@@ -23,7 +23,7 @@ pub(crate) struct Plan {
 }
 
 /// One plan for each turn. Their number is prime, so every plan meets every pair of features.
-const TURNS: [(&str, Stage); 41] = [
+const TURNS: [(&str, Stage); 43] = [
     ("none", Stage::Never),
     ("false-alarm", Stage::UnderLoad),
     ("import", Stage::Disaster),
@@ -65,6 +65,8 @@ const TURNS: [(&str, Stage); 41] = [
     ("slowness", Stage::Idle),
     ("embedded", Stage::Never),
     ("slowness", Stage::Idle),
+    ("dispute", Stage::Idle),
+    ("shared-storage", Stage::Idle),
 ];
 
 /// The name of the plan that this seed draws.

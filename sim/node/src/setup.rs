@@ -12,7 +12,7 @@ use holdfast_host::config::Timing;
 use holdfast_sim::choices::{Actor, Choices, Stream};
 
 /// A multiple of every period up to 16, of the number of pairs of features, and of the number of plans.
-const TURNS: u64 = 720_720 * 41;
+const TURNS: u64 = 720_720 * 43;
 /// The time for the bootstrap and for creating users and data.
 const PREPARATION: Micros = 1_500 * MILLISECOND;
 /// The additional time for filling a quota.
@@ -195,6 +195,10 @@ impl Setup {
             self.focus.push(Feature::Brokers);
             self.used.push(Feature::Brokers);
         }
+        // An operator who turns the scrub off accepts that rot stays hidden.
+        if self.plan.is("shared-storage") {
+            self.scrub_mib_per_s = self.scrub_mib_per_s.max(1);
+        }
         // Only fast hardware fills a disk in time.
         if self.plan.is("full-disks") || self.plan.is("streams-election") || self.disks.percent > 0
         {
@@ -286,11 +290,16 @@ fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
     let entries: &[_] =
         if plan.is("embedded") { &[8, 8, 25, 8192] } else { &[8192, 8192, 12, 30, 100] };
     let entries = choices.choose("snapshot-entries", (5, 8192), entries);
-    let kept = choices.choose("kept-entries", (1, 8192), &[8192, 1, 5, 40]);
+    // These plans are about members whose stores are their only copies.
+    let releases_log = plan.is("dispute") || plan.is("shared-storage");
+    let kept = &[8192, 1, 5, 40][usize::from(releases_log)..];
+    let kept = choices.choose("kept-entries", (1, 8192), kept);
     let mut policy = SnapshotPolicy::for_counts(entries, kept);
     // Without a set count, a cluster has snapshots on demand for as long as it has enough voters.
-    policy.fixed_snapshot_entries &= plan.is("embedded") || !choices.chance("on-demand", 350);
-    policy.min_log_bytes = choices.choose("log-kib", (1, 32 << 10), &[32 << 10, 8, 200]) << 10;
+    policy.fixed_snapshot_entries &=
+        plan.is("embedded") || !choices.chance("on-demand", if releases_log { 800 } else { 350 });
+    let log_kib = &[32 << 10, 8, 200][usize::from(releases_log)..];
+    policy.min_log_bytes = choices.choose("log-kib", (1, 32 << 10), log_kib) << 10;
     (entries, kept, policy)
 }
 

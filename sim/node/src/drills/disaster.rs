@@ -453,7 +453,14 @@ async fn add_survivors(
     let announced = operator.announced.take();
     let no_loss_is_silent = async || {
         let rows = placements(first)?;
-        records::no_loss_is_silent(world, &old.acknowledged, &announced, &expected[0], &rows)
+        records::no_loss_is_silent(
+            world,
+            &old.acknowledged,
+            &announced,
+            &survivors,
+            &expected[0],
+            &rows,
+        )
     };
     eventually(world, ("no-data-loss", WITHIN), no_loss_is_silent).await;
 }

@@ -111,6 +111,14 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         "rival" => return world.check("identity", rivals::run(&drill).await),
         "rollback" | "rollback-of-streams" => return rollback::run(&drill).await,
         "corruption" => storage::corrupt_in_turn(world).await,
+        "dispute" => {
+            let verdict = storage::dispute::run(world, drill.machine, drill.slot).await;
+            world.check("dispute", verdict.map_err(|why| why.to_string()));
+        }
+        "shared-storage" => {
+            let verdict = storage::correlated::run(world, drill.slot).await;
+            world.check("corruption", verdict.map_err(|why| why.to_string()));
+        }
         "slowness" => slowness::run(&drill).await,
         "flips" => {
             let verdict = storage::flips::run(world, drill.machine, drill.slot).await;

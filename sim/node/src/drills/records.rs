@@ -143,6 +143,7 @@ pub(super) fn no_loss_is_silent(
     world: &World,
     acknowledged: &BTreeMap<(u64, u32), u64>,
     announced: &BTreeSet<String>,
+    survivors: &[(String, u64)],
     restored: &Log,
     rows: &[Assignment],
 ) -> Result<(), String> {
@@ -150,8 +151,13 @@ pub(super) fn no_loss_is_silent(
     let lost = world.ledger.borrow().metadata.latest().assignments();
     for old in restored.latest().assignments() {
         // A forced move leaves no trace on its source, so only the disk of its target can reveal it.
-        let is_traceable =
-            lost.iter().any(|it| partition(it) == partition(&old) && it.forced_at == old.forced_at);
+        let has_survived = |row: &Assignment| {
+            let places =
+                Vec::from_iter(wanted(row, &row.owner).map(|it| Place::of(&it).to_string()));
+            survivors.iter().any(|(name, _)| places.contains(name))
+        };
+        let mut last = lost.iter().filter(|it| partition(it) == partition(&old));
+        let is_traceable = last.any(|it| it.forced_at == old.forced_at || has_survived(it));
         if !is_traceable || announced.contains(&old.stamp.name) {
             continue;
         }

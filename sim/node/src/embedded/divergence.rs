@@ -2,7 +2,9 @@
 
 use super::faults::{Fault, Site};
 use super::lasting::STAGE;
-use super::{Method, call, enabled, has_store, make_leader, occurs, on_each, until, voters};
+use super::{
+    Method, call, enabled, has_store, make_leader, occurs, on_each, status, until, voters,
+};
 use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep, world};
@@ -88,8 +90,8 @@ pub(super) struct Divergence {
     altered: Cell<Option<usize>>,
     /// The machines that hold a damaged state, or have held one.
     damaged: RefCell<BTreeSet<usize>>,
-    /// Some member has installed a snapshot since the witnesses were confirmed.
-    has_copy: Cell<bool>,
+    /// The machines that have installed a snapshot since the witnesses were confirmed.
+    copies: RefCell<BTreeSet<usize>>,
     /// Members that start use the long interval.
     compares_rarely: Cell<bool>,
 }
@@ -127,7 +129,8 @@ pub(super) fn take_alteration(world: &World) -> bool {
 
 pub(crate) fn on_job(world: &World, job: &'static str) {
     if job == "adopt" {
-        world.embedded.divergence.has_copy.set(true);
+        let machine = world.current_machine().map(|it| it.number);
+        world.embedded.divergence.copies.borrow_mut().extend(machine);
     }
 }
 
@@ -158,7 +161,7 @@ pub(super) async fn run(world: &World, damage: Damage, members: &[&Machine]) {
     }
     world.embedded.faults.subside(world).await;
     sleep(CONFIRMATION).await;
-    truth.has_copy.set(false);
+    truth.copies.take();
     tracing::info!("PLAN damage {damage:?}");
     match damage {
         Damage::InApply => diverge(world, victim, correct).await,
@@ -170,17 +173,37 @@ pub(super) async fn run(world: &World, damage: Damage, members: &[&Machine]) {
         Damage::AtRest => return,
         Damage::InSnapshot => return in_snapshot(world, others[0], others[1]).await,
     }
-    // A copy is no witness, so the others may never have a majority.
     until(world, "the comparison of the states", async || {
-        let is_over = !victim.is_enabled.get() || truth.has_copy.get();
-        Ok(is_over.then_some(()).ok_or(format!("the damaged {} runs", victim.name))?)
+        let is_over = !victim.is_enabled.get() || may_keep_running(world, victim);
+        Ok(is_over.then_some(()).ok_or(format!("the damaged {} serves", victim.name))?)
     })
     .await;
-    if truth.has_copy.get() {
-        sleep(CONFIRMATION).await;
-    } else {
+    if has_witnesses(world) && !victim.is_enabled.get() {
         on_each(world, &[Method::Once, Method::Read]).await;
+    } else {
+        sleep(CONFIRMATION).await;
     }
+}
+
+/// True if a majority of the voters has computed the correct state itself.
+fn has_witnesses(world: &World) -> bool {
+    let truth = &world.embedded.divergence;
+    let voters = voters(world);
+    let is_copy = |machine: &Machine| truth.copies.borrow().contains(&machine.number);
+    let witnesses = voters.iter().filter(|it| !truth.is_damaged(it) && !is_copy(it));
+    2 * witnesses.count() > voters.len()
+}
+
+/// A damaged member need not stop if a snapshot has replaced its state, or if no member has another state. If the
+/// witnesses are no majority, it only has to stop serving.
+fn may_keep_running(world: &World, victim: &Machine) -> bool {
+    let truth = &world.embedded.divergence;
+    let is_in_dispute = status(world, victim)
+        .and_then(|it| it.not_ready)
+        .is_some_and(|why| why.contains("different states"));
+    truth.copies.borrow().contains(&victim.number)
+        || voters(world).iter().all(|it| truth.is_damaged(it))
+        || !has_witnesses(world) && is_in_dispute
 }
 
 /// A member reads the interval of its comparisons when it starts.

@@ -14,6 +14,9 @@ use holdfast_sim::damage::{Change, Step};
 use holdfast_sim::world::durable_lengths;
 use std::error::Error;
 
+/// The key that only a forged store has.
+pub(super) const FORGED_KEY: &str = "~forged";
+
 pub(super) const KINDS: &[(&str, u64)] = &[
     ("none", 0),
     ("entry", 2),
@@ -162,7 +165,7 @@ impl Victim<'_> {
     }
 
     /// Writes a consistent store that has an extra key. A foreign one also has another owner.
-    fn forge_store(&self, world: &World) -> Result<(), Failure> {
+    pub(super) fn forge_store(&self, world: &World) -> Result<(), Failure> {
         let (disk, ledger) = (self.directory()?, world.ledger.borrow());
         let Identity { cluster, epoch, .. } = inspect::identity(&disk)?.ok_or("it is empty")?;
         let mut options =
@@ -177,7 +180,7 @@ impl Victim<'_> {
             .filter_map(|it| ledger.log(self.group).step(it));
         let entries = Vec::from_iter(steps.map(|it| it.entry.clone()));
         let blank = entries.iter().find(|it| it.body == Body::Blank).map(|it| it.id.index);
-        let extra = Command::KvPut { key: "~forged".into(), value: "1".into() }.encode(None)?;
+        let extra = Command::KvPut { key: FORGED_KEY.into(), value: "1".into() }.encode(None)?;
         let file = altered_store(&entries, blank.unwrap_or_default(), &extra, options)?;
         self.overwrite(STORE_FILE, &file)
     }

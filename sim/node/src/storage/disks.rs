@@ -51,7 +51,9 @@ impl Disks {
     pub(crate) fn draw(choices: &mut Choices, plan: Plan, nodes: usize) -> Self {
         let is_flipped = plan.is("flips");
         let may_be_small =
-            !["embedded", "full-disks", "limits", "slowness"].iter().any(|it| plan.is(it));
+            !["dispute", "embedded", "full-disks", "limits", "shared-storage", "slowness"]
+                .iter()
+                .any(|it| plan.is(it));
         let small = u64::from(may_be_small);
         let limits = [
             (Limit::None, ("unlimited", if is_flipped { 0 } else { 24 })),

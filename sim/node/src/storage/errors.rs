@@ -45,7 +45,7 @@ pub(crate) async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, las
 
 /// The stores of all members fail together for a while, as on a shared storage array. No byte is damaged, so the final
 /// checks demand every acknowledged write, without an operator.
-async fn store_outage(world: &World, slot: &Slot, lasts: Micros) {
+pub(super) async fn store_outage(world: &World, slot: &Slot, lasts: Micros) {
     let failing = slot.pick::<&[Op]>("operations", &[&[Read], &[Read, Write, Sync]]);
     let until = world.now() + lasts;
     // A member that runs on its caches would not notice that reads fail.

@@ -61,7 +61,7 @@ pub(crate) async fn run(world: &Rc<World>, machine: &Machine, slot: Slot) -> Res
 }
 
 /// Flips one bit in each copy of a key's value, so that the record still decodes.
-fn flip(world: &World, victim: &Victim<'_>, key: &str) -> Result<(), Failure> {
+pub(super) fn flip(world: &World, victim: &Victim<'_>, key: &str) -> Result<(), Failure> {
     let log = &world.ledger.borrow().metadata;
     let (_, value) = log.value(key.as_bytes(), log.end()).ok_or("a written key is absent")?;
     let file = victim.directory()?.files().remove(STORE_FILE).ok_or("it has no store")?;

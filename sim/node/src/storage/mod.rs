@@ -1,13 +1,15 @@
 //! Corrupts one replica at a time, and checks that it repairs itself, or stops and the manual's remedy works.
 
+pub(crate) mod correlated;
 mod damage;
 pub(crate) mod disks;
+pub(crate) mod dispute;
 pub(crate) mod errors;
 pub(crate) mod flips;
 pub(crate) mod space;
 
 use crate::check::ensure;
-use crate::check::finish::{self, WITHIN, members};
+use crate::check::finish::{self, WITHIN};
 use crate::check::quorum::{GROUPS, published};
 use crate::clients::operator::{change, start_empty, voters};
 use crate::slots::{self, pick};
@@ -98,8 +100,6 @@ impl Victim<'_> {
         machine.last_error.take();
         if let Promise::Refuses(file) = promise {
             self.refuses(world, file, before.get(file)).await?;
-        } else if slot.kind == "diverged-store" && slot.one_in("disputed", 2) {
-            self.disputes(world).await?;
         }
         // A snapshot that was taken before the divergence was detected has the wrong state too.
         let is_tainted = || {
@@ -216,35 +216,6 @@ impl Victim<'_> {
             Some(bytes) => self.overwrite(file, bytes),
             None => Ok(disk.unlink(file).and_then(|()| disk.sync_dir(""))?),
         }
-    }
-
-    /// While one of three voters is down, the other two report their difference and keep running.
-    async fn disputes(&self, world: &World) -> Result<(), String> {
-        let peers = Vec::from_iter(members(world).filter(|it| it.number != self.machine.number));
-        // A snapshot from the leader would settle the dispute, rightly or wrongly.
-        let is_whole = |it| {
-            published(it, 0).is_some_and(|it| {
-                it.replica.as_ref().is_some_and(|it| it.snapshot.0 == 0 && it.first.0 == 1)
-            })
-        };
-        let [witness, absent] = peers[..] else { return Ok(()) };
-        if self.group > 0 || !is_whole(witness) || world.setup.kept_entries < 8192 {
-            return Ok(());
-        }
-        let reports = |machine: &Machine, is_disputed: bool| {
-            let dispute = machine.node().map(|it| it.dispute());
-            ensure!(
-                dispute.as_ref().map(Option::is_some) == Some(is_disputed),
-                "{} reports the dispute {dispute:?}",
-                machine.name
-            );
-            Ok(())
-        };
-        absent.down_until.set(Micros::MAX);
-        world.kill(absent);
-        self.until(world, || reports(witness, true).and(reports(self.machine, true))).await?;
-        absent.down_until.set(0);
-        self.until(world, || reports(witness, false)).await
     }
 
     async fn replace(&self, world: &Rc<World>) -> Result<(), Failure> {
