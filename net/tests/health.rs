@@ -117,3 +117,28 @@ fn the_time_of_the_last_backup_outlasts_a_restart() {
     lone.ready(0);
     assert_eq!(eventually("the metric", time), exported);
 }
+
+#[test]
+fn a_plain_export_has_the_streams_and_only_such_an_image_counts_as_a_backup() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let lone = Cluster::of_one(dir.path(), &[]);
+    let port = lone.port;
+    eventually("the stream", || {
+        lone.run_at(0, &["stream", "create", "orders"]).status.success().then_some(())
+    });
+    done(&lone.run_at(0, &["stream", "append", "orders", "an-event"]));
+    let has_event = |path: &str| {
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        let mut image = Vec::new();
+        let mut stream = crate::common::send_raw(port, request.as_bytes());
+        std::io::Read::read_to_end(&mut stream, &mut image).expect("a response");
+        assert!(image.starts_with(b"HTTP/1.0 200"));
+        image.windows(8).any(|bytes| bytes == b"an-event")
+    };
+    let time = || labelled(port, "holdfast_last_backup_timestamp_seconds", "cluster_id");
+    assert!(!has_event("/v1/export?streams=false"));
+    assert_eq!(eventually("the metric", time), 0);
+    assert!(has_event("/v1/export"));
+    eventually("the time", || time().filter(|it| *it > 0));
+}

@@ -37,7 +37,6 @@ impl Store for Accounts {
     type Reader = ReadTransaction;
 
     const NAME: &'static str = "accounts";
-    const VERIFY_BACKUPS: bool = true;
 
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("accounts.redb");

@@ -95,7 +95,6 @@ impl<const VERSION: u16> Store for Hooked<VERSION> {
 
     const NAME: &'static str = "hooked";
     const VERSION: u16 = VERSION;
-    const VERIFY_BACKUPS: bool = true;
 
     fn open(directory: &Directory) -> Result<Self> {
         use holdfast::store::{Disk, Mode};

@@ -65,9 +65,10 @@ impl Service {
         cx.recheck(node).await?;
         let (parts, taken) = mpsc::channel(1);
         env::spawn(feed(images, permit, parts, stall_timeout));
-        // An image of a replica that may be stale does not count as a backup.
-        let records =
-            matches!(consistency, Consistency::Linearizable).then(|| Arc::clone(&self.node));
+        // An image that may be stale or lacks the streams does not count as a backup.
+        let is_whole = with_streams || group.is_none();
+        let is_backup = is_whole && matches!(consistency, Consistency::Linearizable);
+        let records = is_backup.then(|| Arc::clone(&self.node));
         let parts = unfold(Some((taken, records)), |state| async {
             let (mut taken, records) = state?;
             match taken.recv().await {

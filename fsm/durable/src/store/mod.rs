@@ -70,8 +70,9 @@ pub trait Store: Sized + Send + Sync + 'static {
     /// How long the cluster remembers a request id and its reply, in log time.
     const RETRY_WINDOW: Duration = Duration::from_secs(600);
     /// Makes every backup prove that it can be restored: the member imports it into a temporary database, and compares
-    /// that one's export with it. This takes the time and the space of an import.
-    const VERIFY_BACKUPS: bool = false;
+    /// that one's export with it. This takes the time and the space of an import. If you turn it off, a backup that
+    /// succeeds may be unusable.
+    const VERIFY_BACKUPS: bool = true;
 
     /// The oldest version that can apply this command. The command is rejected while a member is older.
     fn needs(command: &Self::Command) -> u16 {

@@ -18,9 +18,8 @@ use serde::Deserialize;
 pub(super) struct ExportQuery {
     /// By default the image has every write that was acknowledged before the request. `local` needs no quorum.
     level: Option<Level>,
-    /// Include the streams. Releases that do not know this parameter cannot read such an image.
-    #[serde(default)]
-    streams: bool,
+    /// `false` leaves the streams out, for example if their group is unavailable. Such an image is not a whole backup.
+    streams: Option<bool>,
     timeout_ms: Option<u64>,
 }
 
@@ -32,7 +31,7 @@ pub(super) async fn export(
     let Query(ExportQuery { level, streams, timeout_ms }) = query?;
     let (cx, consistency) =
         (cx.with_timeout(timeout_ms), level.unwrap_or(Level::Linearizable).with(None));
-    let image = service.export(&cx, consistency, streams, STALL_TIMEOUT).await?;
+    let image = service.export(&cx, consistency, streams.unwrap_or(true), STALL_TIMEOUT).await?;
     let kind = [(CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, read_headers(image.applied, image.age), Body::from_stream(image.value)))
 }
