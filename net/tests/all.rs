@@ -11,6 +11,7 @@ mod can_stop;
 mod changes;
 mod client_tools;
 mod client_transactions;
+mod closed;
 mod cluster;
 mod common;
 mod compatibility;

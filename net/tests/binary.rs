@@ -218,7 +218,7 @@ fn a_protocol_error_closes_only_its_connection() {
         ("another cluster", frames(ClusterId(1)).to_vec()),
         (
             "no frame",
-            b"GET / HTTP/1.1\r\nhost: x\r\n\r\nGET / HTTP/1.1\r\nhost: x\r\n\r\n..........."
+            b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\nGET / HTTP/1.1\r\nhost: localhost\r\n\r\n..........."
                 .to_vec(),
         ),
     ] {

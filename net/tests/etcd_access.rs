@@ -223,8 +223,8 @@ fn invented_credentials_do_not_let_a_page_write_after_dns_rebinding() {
         for credentials in ["token: x", "authorization: Bearer x", "authorization: Basic eDp4"] {
             let send =
                 |headers: &[&str]| http_with(dev.http, method, path, headers, br#"{"key":"YQ=="}"#);
-            // The host header of these requests is `x`.
-            assert_eq!(send(&[credentials, "origin: http://x"]).0, 403, "{path} {credentials}");
+            let page = [credentials, "host: x", "origin: http://x"];
+            assert_eq!(send(&page).0, 403, "{path} {credentials}");
             assert_eq!(send(&[credentials]).0, 200, "{path} {credentials}");
         }
         let program = ["authorization: Bearer x", "origin: http://other.example"];

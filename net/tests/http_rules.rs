@@ -93,7 +93,7 @@ fn a_request_with_an_unsupported_header_changes_nothing() {
     }
     let packed = with(port, "PUT", "/v1/kv/lock", &["Content-Encoding: br"], "x");
     assert_eq!(packed.header("accept-encoding"), Some("identity"));
-    let coded = "PUT /v1/kv/lock HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip, chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    let coded = "PUT /v1/kv/lock HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: gzip, chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
     assert_eq!(raw(port, coded.as_bytes()).status, 501);
     assert_eq!(value(port), "mine");
     assert_eq!(http(port, "GET", "/v1/topics/t", b"").0, 200);
@@ -156,7 +156,7 @@ fn idle_connections_stay_open_until_evicted() {
     let (_node, port) = single(dir.path(), &["--http-connections", "8"]);
     let ask = |stream: &mut TcpStream| {
         // An extra connection would serve a probe, but not this.
-        stream.write_all(b"HEAD /v1/kv/none HTTP/1.1\r\nhost: x\r\n\r\n").ok()?;
+        stream.write_all(b"HEAD /v1/kv/none HTTP/1.1\r\nhost: localhost\r\n\r\n").ok()?;
         let mut head = [0; 512];
         let read = stream.read(&mut head).ok()?;
         head[..read].starts_with(b"HTTP/1.1 404").then_some(())
@@ -172,7 +172,7 @@ fn idle_connections_stay_open_until_evicted() {
     for _ in 0..5 {
         assert_eq!(http(port, "GET", "/livez", b"").0, 200, "the idlest connection went");
     }
-    idle[0].write_all(b"TP/1.1\r\nhost: x\r\n\r\n").expect("it is still there");
+    idle[0].write_all(b"TP/1.1\r\nhost: localhost\r\n\r\n").expect("it is still there");
     let mut head = [0; 512];
     let read = idle[0].read(&mut head).expect("an answer");
     assert!(head[..read].starts_with(b"HTTP/1.1 200"), "{:?}", &head[..read]);

@@ -15,7 +15,7 @@ fn unfinished_requests_stay_within_the_connection_limit() {
     let (command, port) = single_command(binary(), dir.path(), &["--http-connections", "8"]);
     let _node = Process::start(command);
     wait_ready(port);
-    let half = || send_raw(port, b"PUT /v1/kv/a HTTP/1.1\r\nhost: x\r\ncontent-le");
+    let half = || send_raw(port, b"PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\ncontent-le");
     // Connections that were just closed may count for a moment.
     let held = eventually("eight are held, and the ninth is told so", || {
         let held: Vec<_> = (0..8).map(|_| half()).collect();
@@ -23,7 +23,7 @@ fn unfinished_requests_stay_within_the_connection_limit() {
         for wait in [0, 500] {
             sleep(std::time::Duration::from_millis(wait));
             let mut one_more = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-            let request = b"GET /v1/kv/a HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+            let request = b"GET /v1/kv/a HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
             one_more.write_all(request).ok()?;
             let mut said = String::new();
             one_more.read_to_string(&mut said).ok()?;

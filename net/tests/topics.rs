@@ -11,7 +11,7 @@ use std::io::Read;
 /// The topic events that a watch delivers from the start up to `last`.
 fn watched(port: u16, last: &str) -> String {
     let mut stream =
-        send_raw(port, b"GET /v1/watch?from=1&only=topics HTTP/1.1\r\nhost: x\r\n\r\n");
+        send_raw(port, b"GET /v1/watch?from=1&only=topics HTTP/1.1\r\nhost: localhost\r\n\r\n");
     stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
     let (mut text, mut part) = (String::new(), [0; 4096]);
     while !text.contains(last) {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 
 /// How long the nodes may take to be well again after a fault.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -307,6 +307,14 @@ impl Cluster {
         false
     }
 
+    /// Admits the clients, which have no credentials and run on another host than the nodes.
+    pub(crate) async fn open(&self) -> Result<(), Failure> {
+        let mut asked = command(&self.setup.program.to_string_lossy());
+        asked.args(["cluster", "open", "--timeout", "60", "--data-dir"]);
+        asked.arg(self.disk(0).join("data"));
+        Self::run_order(asked, &["open"]).await
+    }
+
     /// Runs `holdfast cluster` against the nodes that run, beginning with another one than `about`.
     pub(crate) async fn order(&self, about: usize, words: &[&str]) -> Result<(), Failure> {
         let nodes = self.nodes.len();
@@ -316,6 +324,10 @@ impl Cluster {
         for node in others {
             asked.args(["--endpoint", &format!("http://{}", self.endpoints.of(node))]);
         }
+        Self::run_order(asked, words).await
+    }
+
+    async fn run_order(mut asked: Command, words: &[&str]) -> Result<(), Failure> {
         let output = asked.output().await;
         let output = output
             .map_err(|e| Failure::Environment(format!("cannot run `holdfast cluster`: {e}")))?;

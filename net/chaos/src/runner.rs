@@ -72,6 +72,7 @@ impl Runner {
             cluster.start(node, &["--cluster-state", "new", "--initial-members", &list])?;
         }
         cluster.well().await?;
+        cluster.open().await?;
         if let Some(length) = &cluster.setup.lease {
             cluster.order(0, &["rules", "--lease-reads", length]).await?;
         }

@@ -50,13 +50,16 @@ impl SingleNode {
 
     /// Starts the node without waiting for it to catch up.
     async fn spawn() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        Self::spawn_in(tempfile::tempdir().expect("a directory"), |config| config).await
+    }
+
+    async fn spawn_in(dir: TempDir, edit: fn(Config) -> Config) -> Self {
         let text = "name = 'n1'\nhttp_addr = '0.0.0.0:7600'\ncluster_state = 'new'\nsegment_bytes = 65536\n\
              initial_members = [{ name = 'n1', peer = '127.0.0.1:0' }]";
         let settings: Settings = toml::from_str(text).expect("settings");
         let settings = Settings { data_dir: Some(dir.path().join("n1")), ..settings };
         let token = Token::parse("a token that has 32 characters or more").ok();
-        let config = Config { token, ..settings.validate().expect("valid") };
+        let config = edit(Config { token, ..settings.validate().expect("valid") });
         let listener = || async {
             Listener::bind((Ipv4Addr::LOCALHOST, 0).into()).await.expect("a free port")
         };
@@ -98,10 +101,10 @@ impl SingleNode {
         client.request(method.clone(), path, body, TIMEOUT).await.expect("an answer")
     }
 
-    async fn stop(self) {
+    async fn stop(self) -> TempDir {
         self.node.stop();
         self.running.join().await.expect("an orderly stop");
-        drop(self.dir);
+        self.dir
     }
 }
 
@@ -413,6 +416,31 @@ fn catching_up_node_admits_no_anonymous_caller() {
         );
         single.until(|single| single.node.published().not_ready().is_none()).await;
         assert!(admit().await.is_ok_and(|cx| cx.caller().who == Principal::Anybody));
+        single.stop().await;
+    });
+}
+
+#[test]
+fn cluster_that_leaves_loopback_is_closed_and_its_members_get_a_secret() {
+    Testbed::run(async {
+        let on_loopback =
+            |config| Config { http_addr: (Ipv4Addr::LOCALHOST, 7600).into(), ..config };
+        let first = SingleNode::spawn_in(tempfile::tempdir().expect("created"), on_loopback).await;
+        first.until(|single| single.node.published().not_ready().is_none()).await;
+        let dir = first.stop().await;
+        let single = SingleNode::spawn_in(dir, |config| Config { token: None, ..config }).await;
+        let state = |single: &SingleNode| {
+            let stored = records::read::<records::State>(single.node.view()?, records::STATE_KEY);
+            Some(stored.ok()??.record)
+        };
+        single.until(|single| state(single).is_some()).await;
+        let strangers = state(&single).expect("committed").strangers;
+        assert_eq!(strangers, None, "a member of release 0.1.6 keeps its clients");
+        assert!(single.node.sign_request(&Method::GET, "/v1/status").await.is_some());
+        let stranger = Origin { address: Some([192, 0, 2, 1].into()), is_local: false };
+        let nothing = PresentedCredentials::Nothing;
+        let known = single.node.auth().identify(&*single.node, &nothing, stranger).await;
+        assert_eq!(known.expect_err("it is closed").code, "unauthorized");
         single.stop().await;
     });
 }

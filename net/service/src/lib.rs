@@ -89,6 +89,11 @@ impl Service {
         &self.node.bodies_kib
     }
 
+    /// The URL at which this node tells others to reach its API.
+    pub fn advertised_url(&self) -> &str {
+        &self.node.config().http_advertise
+    }
+
     /// The identity of this node. Clients learn it before they authenticate.
     pub fn identity(&self) -> Hello {
         self.node.peers().me()

@@ -21,7 +21,7 @@ pub(crate) async fn patiently(attempt: impl AsyncFn() -> Result<Pb, String>) -> 
 
 /// Asserts that no limit rejects a request. On a slow machine it may time out, or the node may close its extra connection.
 pub(crate) fn succeeds(port: u16, method: &str, path: &str, body: &str) {
-    let head = format!("host: x\r\nconnection: close\r\ncontent-length: {}", body.len());
+    let head = format!("host: localhost\r\nconnection: close\r\ncontent-length: {}", body.len());
     let request = format!("{method} {path} HTTP/1.1\r\n{head}\r\n\r\n{body}");
     eventually(path, || {
         let mut response = String::new();

@@ -39,7 +39,7 @@ pub(crate) fn read(stream: &mut TcpStream) -> Answer {
 
 /// A request with these header lines.
 pub(crate) fn with(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
-    let mut text = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n");
+    let mut text = format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n");
     headers.iter().for_each(|line| write!(text, "{line}\r\n").expect("a string"));
     write!(text, "content-length: {}\r\n\r\n{body}", body.len()).expect("a string");
     raw(port, text.as_bytes())

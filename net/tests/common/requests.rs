@@ -35,8 +35,10 @@ impl InFlight {
     pub(crate) fn send(port: u16, method: &str, path: &str, headers: &[&str], body: &[u8]) -> Self {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
         stream.set_read_timeout(Some(2 * PATIENCE)).expect("an open socket");
+        let has_host = headers.iter().any(|line| line.starts_with("host:"));
+        let host = if has_host { "" } else { "host: localhost\r\n" };
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{}content-length: {}\r\n\r\n",
+            "{method} {path} HTTP/1.1\r\n{host}connection: close\r\n{}content-length: {}\r\n\r\n",
             headers.iter().map(|line| format!("{line}\r\n")).collect::<String>(),
             body.len()
         );
@@ -103,7 +105,7 @@ pub(crate) fn exchange(port: u16, request: &str) -> (String, String) {
 
 /// The head and body of the response to a `GET`.
 pub(crate) fn get_raw(port: u16, path: &str) -> (String, String) {
-    exchange(port, &format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"))
+    exchange(port, &format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"))
 }
 
 /// Repeats a request until its status is 200.

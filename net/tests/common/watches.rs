@@ -11,8 +11,11 @@ pub(crate) fn lines(port: u16, request: &str, body: &str) -> impl Iterator<Item 
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("an open socket");
     let length = body.len();
-    write!(stream, "{request} HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n\r\n{body}")
-        .expect("sent");
+    write!(
+        stream,
+        "{request} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {length}\r\n\r\n{body}"
+    )
+    .expect("sent");
     BufReader::new(stream).lines().map(|line| line.expect("a line"))
 }
 
@@ -35,7 +38,7 @@ impl Sse {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
-        let request = format!("GET {path} HTTP/1.0\r\nhost: x\r\n{headers}\r\n");
+        let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).expect("the node reads");
         let (mut head, mut body) = (String::new(), BufReader::new(stream));
         while body.read_line(&mut head).expect("a response") > 2 {}

@@ -170,7 +170,7 @@ fn client_certificates_are_verified_on_every_connection() {
             let tls = ClientConnection::new(Arc::clone(&config), name).expect("a connection");
             let tcp = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             let mut stream = StreamOwned::new(tls, tcp);
-            stream.write_all(b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n").expect("sent");
+            stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").expect("sent");
             stream.read_exact(&mut [0; 12]).expect("a response");
             assert_ne!(stream.conn.handshake_kind(), Some(HandshakeKind::Resumed), "{version:?}");
         }

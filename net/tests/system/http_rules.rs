@@ -9,8 +9,9 @@ fn responses_arrive_while_the_client_is_still_sending() {
     let (port, large) = (dev.http, "x".repeat(5 << 20));
     let chunked = |method: &str, path: &str| {
         let chunk = format!("{:x}\r\n{large}\r\n0\r\n\r\n", large.len());
-        let head =
-            format!("{method} {path} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n");
+        let head = format!(
+            "{method} {path} HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n"
+        );
         raw(port, (head + &chunk).as_bytes())
     };
     for (method, path, status) in [
@@ -33,7 +34,7 @@ fn responses_arrive_while_the_client_is_still_sending() {
     // The node does not send `100 Continue` for a body that it will reject.
     for (path, length) in [("/v1/kv/a", 70 << 10), ("/v1/topics", 1 << 30), ("/nowhere", 3)] {
         let head = format!(
-            "PUT {path} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
+            "PUT {path} HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
         );
         let answer = raw(port, head.as_bytes());
         assert!(matches!(answer.status, 404 | 405 | 413), "{path}: {answer:?}");

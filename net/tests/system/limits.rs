@@ -33,7 +33,7 @@ fn status(stream: &mut TcpStream) -> u16 {
 /// The largest batch, without its last byte.
 fn unfinished() -> Vec<u8> {
     let head = format!(
-        "POST /v1/batch HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: {REQUEST_MAX}\r\n\r\n"
+        "POST /v1/batch HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {REQUEST_MAX}\r\n\r\n"
     );
     let mut request = head.into_bytes();
     request.resize(request.len() + REQUEST_MAX - 1, b' ');
@@ -46,7 +46,7 @@ fn peak_load_stays_within_documented_memory_and_excess_is_rejected() {
     let (node, port) = single(dir.path(), &[&format!("--http-connections={CONNECTIONS}")]);
     let idle = memory_mib(node.pid(), "VmHWM");
 
-    let watch = || send(port, b"GET /v1/watch HTTP/1.1\r\nhost: x\r\n\r\n");
+    let watch = || send(port, b"GET /v1/watch HTTP/1.1\r\nhost: localhost\r\n\r\n");
     let mut watchers: Vec<_> = (0..WATCHERS).map(|_| watch()).collect();
     assert!(watchers.iter_mut().all(|watcher| status(watcher) == 200));
     let begun = Instant::now();
@@ -57,7 +57,7 @@ fn peak_load_stays_within_documented_memory_and_excess_is_rejected() {
     let senders: Vec<_> = (WATCHERS..CONNECTIONS - 8).map(|_| send(port, &request)).collect();
     let begun = Instant::now();
     let large = format!(
-        "POST /v1/batch HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n",
+        "POST /v1/batch HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n",
         REQUEST_MAX + 1
     );
     assert_eq!(status(&mut send(port, large.as_bytes())), 413, "a request too large");

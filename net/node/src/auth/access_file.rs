@@ -11,9 +11,7 @@ use super::token;
 use crate::config::Config;
 use holdfast_client::tls::{Files, Tls};
 use holdfast_env as env;
-use holdfast_fsm::store::STORE_DIR;
-use holdfast_host::peer::is_loopback;
-use holdfast_log::{Disk, disk::atomic_file};
+use holdfast_log::disk::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -28,9 +26,9 @@ const BYTES_MAX: u64 = 1 << 20;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Policy {
     /// No caller: there is no administrator, and the cluster is open.
-    #[default]
     Nobody,
     /// Callers from other hosts.
+    #[default]
     Strangers,
     /// Every caller.
     Everybody,
@@ -46,8 +44,7 @@ pub struct LocalAccess {
     /// The last known policy. After a restart it applies until the node can read the current one.
     #[serde(default)]
     pub(crate) asks: Policy,
-    /// This node bootstraps a cluster that must reject remote callers, and has not committed that
-    /// policy yet.
+    /// This node bootstraps a cluster that other hosts can reach, and has not committed its policy yet.
     #[serde(default)]
     pub(crate) founds: bool,
     /// The node's TLS files, so that commands with `--data-dir` need no TLS flags.
@@ -109,11 +106,6 @@ impl LocalAccess {
 pub struct LocalAccessFile {
     dir: PathBuf,
     pub(crate) contents: LocalAccess,
-    /// The directory was empty at this start, so the node may still have to receive its cluster's
-    /// policy.
-    pub(crate) is_new: bool,
-    /// A cluster that this node bootstraps must reject unauthenticated remote callers.
-    pub(crate) rejects_remote_callers: bool,
 }
 
 impl LocalAccessFile {
@@ -122,11 +114,6 @@ impl LocalAccessFile {
     pub(crate) fn open(config: &Config, tls: bool) -> io::Result<Self> {
         let dir = config.data_dir.clone();
         let before = LocalAccess::read(&dir).ok();
-        let rejects_remote_callers = rejects_remote_callers(config, tls);
-        // A node that waits for its cluster has written the file too.
-        let is_new = before.as_ref().is_none_or(|it| it.asks == Policy::Strangers)
-            && is_empty(&dir)
-            && rejects_remote_callers;
         let contents = LocalAccess {
             endpoint: match tls {
                 // Its certificate names the host that others use.
@@ -134,17 +121,11 @@ impl LocalAccessFile {
                 false => endpoint(config.http_addr),
             },
             secret: token::fresh()?,
-            asks: match &before {
-                Some(contents) => contents.asks,
-                // Only a new directory starts closed. One from an older build has clients without
-                // credentials.
-                None if is_new => Policy::Strangers,
-                None => Policy::Nobody,
-            },
+            asks: before.as_ref().map(|contents| contents.asks).unwrap_or_default(),
             founds: before.is_some_and(|contents| contents.founds),
             certificates: None,
         };
-        Ok(Self { dir, contents, is_new, rejects_remote_callers })
+        Ok(Self { dir, contents })
     }
 
     /// The secret that makes its holder an administrator at this node.
@@ -162,22 +143,6 @@ impl LocalAccessFile {
     }
 }
 
-/// True if a cluster that this node bootstraps must reject unauthenticated remote callers. A
-/// loopback API has none. A node that admits peers without a token or certificate trusts its
-/// network, so its API is open too.
-fn rejects_remote_callers(config: &Config, tls: bool) -> bool {
-    (config.token.is_some() || tls) && !is_loopback(&config.http_addr)
-}
-
-/// True if the directory has no Raft state. A replacement node keeps its predecessor's partitions in `data`.
-/// An interrupted first start leaves other files too, but no store.
-fn is_empty(dir: &Path) -> bool {
-    match env::open_disk(dir).and_then(|disk| disk.list("")) {
-        Ok(names) => names.iter().all(|name| name != STORE_DIR),
-        Err(e) => e.kind() == io::ErrorKind::NotFound,
-    }
-}
-
 /// Returns the API's URL for callers on this machine.
 fn endpoint(listens: SocketAddr) -> String {
     let ip = match listens.ip() {
@@ -192,7 +157,6 @@ fn endpoint(listens: SocketAddr) -> String {
 mod tests {
     use super::*;
     use crate::config::Settings;
-    use holdfast_host::peer::auth::Token;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
@@ -200,40 +164,14 @@ mod tests {
         let text = "name = 'n1'\nhttp_addr = '0.0.0.0:7600'\ncluster_state = 'new'\n\
              initial_members = [{ name = 'n1', peer = '127.0.0.1:7700' }]";
         let settings: Settings = toml::from_str(text).expect("settings");
-        let config = Settings { data_dir: Some(dir.into()), ..settings }.validate();
-        let token = Token::parse("a token that has 32 characters or more").ok();
-        Config { token, ..config.expect("valid") }
+        Settings { data_dir: Some(dir.into()), ..settings }.validate().expect("valid")
     }
 
     #[test]
-    fn only_a_new_directory_rejects_remote_callers() {
+    fn node_without_a_file_rejects_remote_callers() {
         let dir = tempfile::tempdir().expect("a directory");
-        let config = config(dir.path());
-        fs::create_dir(dir.path().join("data")).expect("created");
-        fs::write(dir.path().join("lock"), "").expect("an interrupted start has written it");
-        let access_file = LocalAccessFile::open(&config, false).expect("randomness");
-        assert_eq!((access_file.contents.asks, access_file.is_new), (Policy::Strangers, true));
-        access_file.write().expect("written");
-        assert!(
-            LocalAccessFile::open(&config, false).expect("randomness").is_new,
-            "it still waits"
-        );
-        fs::remove_file(dir.path().join(FILE)).expect("removed");
-        fs::create_dir(dir.path().join(STORE_DIR)).expect("created");
-        let access_file = LocalAccessFile::open(&config, false).expect("randomness");
-        assert_eq!((access_file.contents.asks, access_file.is_new), (Policy::Nobody, false));
-    }
-
-    #[test]
-    fn api_is_open_on_loopback_or_a_trusted_network() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let config = config(dir.path());
-        let trusting = Config { token: None, ..config.clone() };
-        let here = Config { http_addr: ([127, 0, 0, 1], 7600).into(), ..config };
-        for config in [trusting, here] {
-            let access_file = LocalAccessFile::open(&config, false).expect("randomness");
-            assert_eq!((access_file.contents.asks, access_file.is_new), (Policy::Nobody, false));
-        }
+        let access_file = LocalAccessFile::open(&config(dir.path()), false).expect("randomness");
+        assert_eq!(access_file.contents.asks, Policy::Strangers);
     }
 
     #[test]

@@ -26,20 +26,14 @@ use holdfast_host::clock;
 use holdfast_host::metrics::Metrics;
 use holdfast_host::tls::Certified;
 use password::{PasswordError, Passwords, StoredPassword};
-use records::{RecordError, Role, State, Stored, Strangers, Token, User};
+use records::{RecordError, Role, State, Stored, Token, User};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, Instant};
 
 /// The maximum number of cached callers. A full cache is cleared.
 const CALLERS_MAX: usize = 10_000;
-/// How long a node with a new directory waits for the bootstrap node's access policy. After that it
-/// assumes that an older build created the cluster, which is then open.
-const POLICY_WAIT: Duration = Duration::from_secs(60);
-/// A cluster with this many entries and no policy was created by an older build.
-const NEW_CLUSTER_ENTRIES: u64 = 100;
 
 /// The detail that marks the rejection of a caller by a cluster that has no administrator yet.
 pub const NO_ADMINISTRATOR: &str = "no_administrator";
@@ -92,8 +86,6 @@ pub struct Auth {
     logins: Logins,
     audit: Audit,
     cache: RwLock<Arc<AuthCache>>,
-    /// When this node first read the store and found no policy.
-    read_at: Mutex<Option<Instant>>,
 }
 
 /// Cached access records, valid until a reserved key changes.
@@ -153,7 +145,6 @@ impl Auth {
             logins: Logins::default(),
             audit: Audit::new(&config.name, &config.data_dir)?,
             cache: RwLock::default(),
-            read_at: Mutex::default(),
         })
     }
 
@@ -196,24 +187,14 @@ impl Auth {
     async fn policy(&self, node: &dyn Local) -> Result<Policy, Error> {
         let view = node.view().ok_or_else(|| Error::not_ready("the store is not open"))?;
         let cache = self.cache(view).await?;
-        Ok(match &cache.state {
-            Some(stored) if !stored.record.administrators.is_empty() => Policy::Everybody,
-            Some(stored) => match stored.record.strangers {
-                Strangers::Refused => Policy::Strangers,
-                Strangers::Allowed => Policy::Nobody,
-            },
-            None => {
-                let access_file = self.access_file();
-                let mut read_at = self.read_at.lock().unwrap_or_else(PoisonError::into_inner);
-                let waits = access_file.is_new
-                    && clock::since(*read_at.get_or_insert_with(clock::instant)) < POLICY_WAIT
-                    && view.applied().map_or(true, |(last, _)| last.index.0 < NEW_CLUSTER_ENTRIES);
-                match access_file.contents.founds || waits {
-                    true => Policy::Strangers,
-                    false => Policy::Nobody,
-                }
-            }
-        })
+        // Invariant: a cluster without a record is closed, however it was created.
+        Ok(cache.state.as_ref().map_or_else(Policy::default, |stored| stored.record.policy()))
+    }
+
+    /// True if the applied state has no access record.
+    pub(crate) async fn lacks_record(&self, node: &dyn Local) -> bool {
+        let Some(view) = node.view() else { return false };
+        self.cache(view).await.is_ok_and(|cache| cache.state.is_none())
     }
 
     /// The policy of a node that may be stale or unable to read its store: the strictest one that it knows of.
@@ -291,9 +272,9 @@ impl Auth {
         unauthenticated(format!(
             "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
              member, run `holdfast user add NAME --admin --data-dir {dir}`. To give every caller full access \
-              instead, run `holdfast cluster open --data-dir {dir}`"
+             instead, run `holdfast cluster open --data-dir {dir}`"
         ))
-.with(NO_ADMINISTRATOR, true)
+        .with(NO_ADMINISTRATOR, true)
     }
 
     async fn user(
@@ -412,7 +393,7 @@ fn holder(view: &View, digest: &[u8; 32]) -> Result<Option<TokenHolder>, RecordE
     let key = records::token_key(&token::hex(digest));
     let Some(stored) = records::read::<Token>(view, &key)? else { return Ok(None) };
     let token = stored.record;
-    let found = user(view, &token.user)?.filter(|(user, _)| user.id == token.user_id);
+    let found = user(view, &token.user)?.filter(|(user, _)| token.belongs_to(user));
     Ok(found.map(|(user, grants)| {
         let who = Principal::User { name: token.user, id: user.id, by_password: false };
         TokenHolder { caller: Arc::new(Caller { who, grants }), expires_ms: token.expires_ms }

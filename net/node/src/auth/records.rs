@@ -1,7 +1,9 @@
 //! The stored form of users, roles and tokens: JSON under reserved keys, which older builds
 //! replicate like any other key. Fields that a newer build has added are preserved.
 
+use super::access_file::Policy;
 use super::grants::Grant;
+use super::token;
 use holdfast_fsm::{ReadError, View};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -40,11 +42,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Whether callers from other hosts need credentials while there is no administrator.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Strangers {
     /// They have full access.
-    #[default]
     Allowed,
     /// They need credentials.
     Refused,
@@ -57,7 +58,9 @@ pub enum Strangers {
 pub struct State {
     /// User ids by name. A new user with the same name has another id, and is not an administrator.
     pub administrators: BTreeMap<String, String>,
-    pub strangers: Strangers,
+    /// `None` if nobody has decided. The cluster is then closed, but a member of release 0.1.6 stays open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strangers: Option<Strangers>,
     /// The secret with which members authenticate each other if there is no peer token. It is
     /// created when credentials are first required.
     pub members: Option<String>,
@@ -66,11 +69,22 @@ pub struct State {
 }
 
 impl State {
-    /// Returns the policy of a new cluster that rejects remote callers. Its members authenticate
-    /// with `secret`.
-    pub fn rejecting_remote(secret: String) -> Self {
-        let (strangers, members) = (Strangers::Refused, Some(secret));
-        Self { strangers, members, ..Self::default() }
+    /// Returns the first record of a cluster, whose members authenticate with `secret`.
+    pub fn first(strangers: Option<Strangers>, secret: String) -> Self {
+        Self { strangers, members: Some(secret), ..Self::default() }
+    }
+
+    /// True if every caller has full access.
+    pub fn is_open(&self) -> bool {
+        self.policy() == Policy::Nobody
+    }
+
+    pub(crate) fn policy(&self) -> Policy {
+        match self.strangers {
+            _ if !self.administrators.is_empty() => Policy::Everybody,
+            Some(Strangers::Allowed) => Policy::Nobody,
+            Some(Strangers::Refused) | None => Policy::Strangers,
+        }
     }
 }
 
@@ -93,6 +107,11 @@ pub struct User {
 impl User {
     pub fn new(id: String, password: Option<String>, roles: Vec<String>, created_ms: u64) -> Self {
         Self { id, password, roles, created_ms, unknown_fields: Map::new() }
+    }
+
+    /// Identifies the current password. Its hash has a random salt, so every change gives another id.
+    pub fn password_id(&self) -> Option<String> {
+        self.password.as_deref().map(|hash| token::hex(&token::digest(hash)))
     }
 }
 
@@ -131,6 +150,18 @@ pub struct Token {
     pub expires_ms: Option<u64>,
     #[serde(default)]
     pub note: String,
+    /// The [id](User::password_id) of the password that was exchanged for this token, if it is a login. Release 0.1.6
+    /// neither writes nor reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_id: Option<String>,
+}
+
+impl Token {
+    /// True if the token authenticates this user until it expires. A login ends with its password.
+    pub fn belongs_to(&self, user: &User) -> bool {
+        let has_password = self.password_id.is_none() || self.password_id == user.password_id();
+        self.user_id == user.id && has_password
+    }
 }
 
 /// A record with its stored bytes, which are the expected value for a compare-and-set.
@@ -196,11 +227,20 @@ mod tests {
         let text =
             r#"{"administrators":{"a":"1"},"strangers":"refused","members":null,"moon":"full"}"#;
         let state: State = serde_json::from_str(text).expect("a state");
-        assert_eq!(state.strangers, Strangers::Refused);
+        assert_eq!(state.strangers, Some(Strangers::Refused));
         assert_eq!(serde_json::to_string(&state).expect("JSON"), text);
         let role: Role =
             serde_json::from_str(r#"{"grants":["read:cluster","fly:moon"]}"#).expect("a role");
         assert_eq!((role.grants.len(), role.known().count()), (2, 1));
+    }
+
+    /// Release 0.1.6 reads a missing field as `allowed`, and cannot read `null`.
+    #[test]
+    fn an_undecided_record_is_closed_and_names_no_policy() {
+        let state = State::first(None, "s".into());
+        let text = serde_json::to_string(&state).expect("JSON");
+        assert_eq!(text, r#"{"administrators":{},"members":"s"}"#);
+        assert_eq!(state.policy(), Policy::Strangers);
     }
 
     #[test]

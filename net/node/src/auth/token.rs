@@ -63,6 +63,11 @@ pub(super) fn verify_signature(key: &[u8], parts: &[&[u8]], signature: &[u8]) ->
     mac(key, parts).verify_slice(signature).is_ok()
 }
 
+/// Returns a token's public id. It is a prefix of the hexadecimal hash, and cannot authenticate.
+pub fn id(hash: &str) -> &str {
+    hash.get(..16).unwrap_or(hash)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

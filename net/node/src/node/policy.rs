@@ -1,26 +1,47 @@
-//! Commits the access policy of a new cluster.
+//! Commits the first access record of a cluster.
+//!
+//! A cluster is closed without one. The record is for members of release 0.1.6, which are open until they read it, and
+//! for members without a peer token, which authenticate each other with its secret.
 
 use super::Node;
-use crate::auth::records::{STATE_KEY, State};
+use crate::auth::records::{STATE_KEY, State, Strangers};
 use crate::auth::token;
+use crate::config::Config;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
+use holdfast_host::peer::is_loopback;
 use std::time::Duration;
+
+/// True if other hosts can connect to the node's API.
+pub(crate) fn is_reachable(config: &Config) -> bool {
+    !is_loopback(&config.http_addr)
+}
 
 /// Commits the policy of a cluster that this node has bootstrapped. Returns false if that is still to be done.
 pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
     let is_due = || node.auth().access_file().contents.founds;
-    if is_due() && commit_policy(node, within).await {
+    if is_due() && commit_record(node, Some(Strangers::Refused), within).await {
         // The access task writes the file. If the node stops before that, its next commit changes nothing.
         node.auth().access_file().contents.founds = false;
     }
     !is_due()
 }
 
-/// Commits that remote callers need credentials, unless a policy already exists.
-async fn commit_policy(node: &Node, within: Duration) -> bool {
+/// Gives members without a peer token their secret, in a cluster that was upgraded, restored or moved off loopback.
+///
+/// The record names no policy, so that upgrading one member does not lock out the clients of the others.
+pub(crate) async fn provide_secret(node: &Node, within: Duration) {
+    let config = node.config();
+    let needs_secret = config.token.is_none() && is_reachable(config);
+    if needs_secret && node.has_caught_up() && node.auth().lacks_record(node).await {
+        commit_record(node, None, within).await;
+    }
+}
+
+/// Commits a record, unless one already exists. Returns false if the outcome is unknown or a failure.
+async fn commit_record(node: &Node, strangers: Option<Strangers>, within: Duration) -> bool {
     let Ok(secret) = token::random_hex::<32>() else { return false };
-    let state = State::rejecting_remote(secret);
+    let state = State::first(strangers, secret);
     let Ok(value) = serde_json::to_vec(&state) else { return false };
     let command = Command::KvCas { key: STATE_KEY.into(), expected: None, value: value.into() };
     let Ok(bytes) = command.encode_unique(None, node.request_id()) else { return false };

@@ -100,7 +100,10 @@ async fn run_replica(
 ) -> Result<(), NodeError> {
     // Every initial member records the bootstrap first, so that access to the new cluster depends neither on when a
     // node is killed nor on which one survives.
-    if !startup.admit::<_, NodeError>(&mut directory, || node.auth.on_bootstrap()).await? {
+    if !startup
+        .admit::<_, NodeError>(&mut directory, || node.auth.on_bootstrap(node.config()))
+        .await?
+    {
         return Ok(());
     }
     let seed = clock::random_u64().map_err(NodeError::Random)?;

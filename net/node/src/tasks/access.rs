@@ -4,7 +4,8 @@
 use super::runner::blocking;
 use crate::auth::Auth;
 use crate::auth::access_file::Certificates;
-use crate::node::policy::settle_policy;
+use crate::config::Config;
+use crate::node::policy::{is_reachable, provide_secret, settle_policy};
 use crate::node::{Node, Phase};
 use holdfast_env as env;
 use std::sync::atomic::Ordering;
@@ -19,8 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Auth {
     /// Records durably that this node is bootstrapping a cluster. Call it on a thread that may block.
-    pub(crate) fn on_bootstrap(&self) {
-        if self.access_file().rejects_remote_callers {
+    pub(crate) fn on_bootstrap(&self, config: &Config) {
+        if is_reachable(config) {
             self.access_file().contents.founds = true;
             self.write_access_file();
         }
@@ -84,7 +85,9 @@ pub(crate) fn run(node: Arc<Node>) -> impl Future<Output = ()> {
                 }
                 save(&node).await;
                 if matches!(node.published().phase, Phase::Running) {
-                    settle_policy(&node, TIMEOUT).await;
+                    if settle_policy(&node, TIMEOUT).await {
+                        provide_secret(&node, TIMEOUT).await;
+                    }
                     save(&node).await;
                 }
                 env::sleep(POLL_EVERY).await;

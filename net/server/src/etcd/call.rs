@@ -118,7 +118,7 @@ impl Call {
         let headers = request.headers();
         let remote = remote.for_request(headers);
         let presented = remote.or_certificate(credentials(headers));
-        let page = Page::check(&request, &presented, &remote)?;
+        let page = Page::check(&api.service, &request, &presented, &remote)?;
         let name = if format == Format::Grpc { &HAS_LEADER } else { &GATEWAY_HAS_LEADER };
         let requires_leader = headers.get(name).is_some_and(|value| value == "true");
         // A longer deadline would keep the client at a node that has no quorum.
@@ -130,7 +130,7 @@ impl Call {
         Ok(Self {
             api: Arc::clone(api),
             format,
-            origin: remote.origin,
+            origin: page.origin(),
             requires_leader,
             is_read: true,
             fails_over: headers.contains_key(&GO_CLIENT),
@@ -140,7 +140,7 @@ impl Call {
                 PresentedCredentials::Certificate(_) => Status::from,
                 _ => |why| INVALID_TOKEN.for_credentials(why),
             },
-            credentials: Credentials::new(presented, remote.origin),
+            credentials: Credentials::new(presented, page.origin()),
             page,
             timeout_ms,
             body: request.into_body(),
@@ -220,8 +220,9 @@ impl Call {
         self.is_read = need < Need::Recent;
         let timeout_ms = if self.is_read { barrier_ms } else { self.timeout_ms };
         let (service, credentials) = (&self.api.service, self.credentials.clone());
-        match service.authenticate(credentials, need, service.timeout(barrier_ms)).await {
-            Ok(cx) => Ok(self.page.admit(cx)?.with_timeout(timeout_ms)),
+        let identified = service.authenticate(credentials, need, service.timeout(barrier_ms)).await;
+        match self.page.admit(identified) {
+            Ok(cx) => Ok(cx.with_timeout(timeout_ms)),
             Err(why) => Err((self.rejection)(self.note_rejection(why).not_committed())),
         }
     }

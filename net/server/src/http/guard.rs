@@ -112,9 +112,9 @@ async fn admit<F: Future<Output = Response>>(
     let query = uri.query().unwrap_or_default();
     let (need, within) =
         (freshness::need_of(route, query), freshness::timeout(service, route, query));
-    let known = match credentials(&request) {
+    let known = match credentials(service, &request) {
         Ok((credentials, page)) => {
-            service.authenticate(credentials, need, within).await.and_then(|cx| page.admit(cx))
+            page.admit(service.authenticate(credentials, need, within).await)
         }
         Err(why) => Err(why),
     };
@@ -171,13 +171,13 @@ fn is_audited(right: Right, method: &Method) -> bool {
     }
 }
 
-fn credentials(request: &Request) -> Result<(Credentials, Page), Error> {
+fn credentials(service: &Service, request: &Request) -> Result<(Credentials, Page), Error> {
     let (headers, remote) = (request.headers(), request.extensions().get::<Remote>());
     let remote = remote.map(|remote| remote.for_request(headers)).unwrap_or_default();
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let presented = remote.or_certificate(parse_authorization(headers, request.method(), path));
-    let page = Page::check(request, &presented, &remote)?;
-    Ok((Credentials::new(presented, remote.origin), page))
+    let page = Page::check(service, request, &presented, &remote)?;
+    Ok((Credentials::new(presented, page.origin()), page))
 }
 
 /// Parses the `Authorization` header.

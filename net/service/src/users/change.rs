@@ -9,6 +9,7 @@ use super::responses::{
     self, AccessPolicy, Made, Named, Role as RoleView, Roles, TokenRevoked, Tokens, UserRemoved,
     UserRights, Users,
 };
+use crate::Context;
 use bytes::Bytes;
 use holdfast_fsm::{Answer, Command, View};
 use holdfast_host::clock;
@@ -18,7 +19,7 @@ use holdfast_node::auth::records::{
     self, RecordError, Role, STATE_KEY, State, Stored, Strangers, Token, User, check_name,
     role_key, token_key, user_key,
 };
-use holdfast_node::auth::token;
+use holdfast_node::auth::token::{self, id};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
 use holdfast_node::store::{open_view, propose, reading, reading_file};
@@ -32,8 +33,10 @@ const PAGE: usize = 1000;
 const SWEEP_BATCH: usize = 32;
 /// The maximum number of attempts if a compare-and-set keeps losing races.
 const TRIES: usize = 20;
-/// The note on a token that stands in for a password. A new password revokes it.
+/// The note on the tokens of etcd clients.
 pub(super) const LOGIN_NOTE: &str = "etcd Authenticate";
+/// Only their notes identify the logins that release 0.1.6 has created. `holdfast login` sends the second.
+const LOGIN_NOTES: [&str; 2] = [LOGIN_NOTE, "login"];
 
 fn conflict(code: &'static str, why: impl Into<String>) -> Error {
     Error::new(Kind::Conflict, code, why)
@@ -164,11 +167,9 @@ async fn change_state(
             put(node, STATE_KEY.to_owned(), expected, &state).await?;
             continue;
         }
-        // Always write a missing record, because the policy without one may differ from the
-        // record's defaults.
         let before = expected.as_ref().map(|_| state.clone());
         change(&mut state, removed.as_deref())?;
-        if !state.administrators.is_empty() || state.strangers == Strangers::Refused {
+        if !state.is_open() {
             // Members without a peer token authenticate each other with this secret.
             state.members.get_or_insert_with(|| secret.clone());
         }
@@ -247,7 +248,7 @@ pub async fn add_user(node: &Node, new: NewUser) -> Result<UserRights, Error> {
 
 /// Revokes a user's administrator rights, unless it is the last administrator.
 async fn revoke_administrator(node: &Node, name: &str) -> Result<(), Error> {
-    // A default record would open a new cluster that has not committed its policy yet.
+    // A record written here would displace the policy that a new cluster is about to commit.
     if find::<State>(node, STATE_KEY).await?.is_none() {
         return Ok(());
     }
@@ -265,15 +266,14 @@ async fn revoke_administrator(node: &Node, name: &str) -> Result<(), Error> {
 
 /// Removes a user with its tokens.
 pub async fn remove_user(node: &Node, name: &str) -> Result<UserRemoved, Error> {
-    check_name(name).map_err(Error::invalid)?;
-    let stored = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
+    let user = existing_user(node, name).await?;
     revoke_administrator(node, name).await?;
     remove(node, user_key(name)).await?;
     drop_stale_administrators(node).await;
     // This is only cleanup, because tokens are invalid without their user.
     let mut revoked = 0;
     for (hash, token) in all::<Token>(node, token_key("")).await? {
-        if token.user_id == stored.record.id && remove(node, token_key(&hash)).await? {
+        if token.user_id == user.id && remove(node, token_key(&hash)).await? {
             revoked += 1;
         }
     }
@@ -295,15 +295,20 @@ async fn change_user(node: &Node, name: &str, change: impl Fn(&mut User)) -> Res
     Err(Error::busy())
 }
 
+/// Sets a password, which ends the user's logins. Members of release 0.1.6 accept them until they are removed.
 pub(crate) async fn set_password(
     node: &Node,
     name: &str,
     password: String,
 ) -> Result<Named, Error> {
     let hash = hashed(node, Some(password)).await?;
-    change_user(node, name, |user| user.password.clone_from(&hash)).await?;
+    let user = change_user(node, name, |user| user.password.clone_from(&hash)).await?;
     for (hash, token) in all::<Token>(node, token_key("")).await? {
-        if token.user == name && token.note == LOGIN_NOTE {
+        let has_ended = match token.password_id {
+            Some(_) => !token.belongs_to(&user),
+            None => LOGIN_NOTES.contains(&token.note.as_str()),
+        };
+        if token.user_id == user.id && has_ended {
             remove(node, token_key(&hash)).await?;
         }
     }
@@ -398,14 +403,52 @@ pub async fn add_token(
     lasts_ms: Option<u64>,
     note: String,
 ) -> Result<Made, Error> {
+    let user = existing_user(node, name).await?;
+    store_token(node, name, &user, None, lasts_ms, note).await
+}
+
+/// Creates a token in exchange for the password of the user `name`, with which `cx` was authenticated. The token ends
+/// when that password changes.
+pub(super) async fn add_login(
+    node: &Node,
+    cx: &Context,
+    name: &str,
+    lasts_ms: Option<u64>,
+    note: String,
+) -> Result<Made, Error> {
+    let user = existing_user(node, name).await;
+    // The record may have a newer password than the one that the caller has shown.
+    cx.recheck(node).await?;
+    let user = user?;
+    store_token(node, name, &user, user.password_id(), lasts_ms, note).await
+}
+
+async fn existing_user(node: &Node, name: &str) -> Result<User, Error> {
     check_name(name).map_err(Error::invalid)?;
-    let user = find::<User>(node, &user_key(name)).await?.ok_or_else(|| missing("user", name))?;
+    let stored = find::<User>(node, &user_key(name)).await?;
+    Ok(stored.ok_or_else(|| missing("user", name))?.record)
+}
+
+async fn store_token(
+    node: &Node,
+    name: &str,
+    user: &User,
+    password_id: Option<String>,
+    lasts_ms: Option<u64>,
+    note: String,
+) -> Result<Made, Error> {
     let secret = random(token::fresh())?;
     let hash = token::hex(&token::digest(&secret));
     let now = clock::wall_millis();
     let expires_ms = lasts_ms.map(|lasts| now.saturating_add(lasts));
-    let record =
-        Token { user: name.to_owned(), user_id: user.record.id, created_ms: now, expires_ms, note };
+    let record = Token {
+        user: name.to_owned(),
+        user_id: user.id.clone(),
+        created_ms: now,
+        expires_ms,
+        note,
+        password_id,
+    };
     sweep(node, &hash, now).await?;
     if !put(node, token_key(&hash), None, &record).await? {
         return Err(Error::internal(
@@ -415,9 +458,12 @@ pub async fn add_token(
     Ok(Made { expires_ms, id: id(&hash).to_owned(), token: secret, user: name.to_owned() })
 }
 
-/// True unless the token was revoked.
+/// True unless the token was revoked, or has ended with its user or password.
 pub(super) async fn has_token(node: &Node, secret: &str) -> Result<bool, Error> {
-    Ok(find::<Token>(node, &token_key(&token::hex(&token::digest(secret)))).await?.is_some())
+    let key = token_key(&token::hex(&token::digest(secret)));
+    let Some(token) = find::<Token>(node, &key).await? else { return Ok(false) };
+    let user = find::<User>(node, &user_key(&token.record.user)).await?;
+    Ok(user.is_some_and(|user| token.record.belongs_to(&user.record)))
 }
 
 /// Removes the expired tokens among those that sort just after `hash`. Hashes are random, so new
@@ -434,11 +480,6 @@ async fn sweep(node: &Node, hash: &str, now: u64) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-/// Returns a token's public id. It is a prefix of the hash, and cannot authenticate.
-fn id(hash: &str) -> &str {
-    &hash[..hash.len().min(16)]
 }
 
 /// The tokens of a user, or of all.
@@ -484,7 +525,7 @@ pub async fn set_strangers(node: &Node, strangers: Strangers) -> Result<AccessPo
             let why = "the cluster has an administrator, so authentication is always required";
             return Err(conflict("administrator_exists", why));
         }
-        state.strangers = strangers;
+        state.strangers = Some(strangers);
         Ok(())
     })
     .await?;

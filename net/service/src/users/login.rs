@@ -41,7 +41,7 @@ impl Service {
             Some((token, _)) if change::has_token(node, token).await? => token.clone(),
             _ => {
                 let made =
-                    change::add_token(node, name, Some(LIFETIME_MS), LOGIN_NOTE.into()).await;
+                    change::add_login(node, &cx, name, Some(LIFETIME_MS), LOGIN_NOTE.into()).await;
                 cx.audit_result(node, "create a token for etcd clients", &made);
                 let token = made?.token;
                 logins.insert(id.clone(), (token.clone(), now));
@@ -50,7 +50,12 @@ impl Service {
         };
         drop(logins);
         // The password may have changed meanwhile, or the user may have been replaced.
-        cx.recheck(node).await.map(|()| Some(token))
+        cx.recheck(node).await?;
+        // Setting the same password again ends the token too. The client then retries.
+        match change::has_token(node, &token).await? {
+            true => Ok(Some(token)),
+            false => Err(Error::busy()),
+        }
     }
 
     /// Waits while the queue of password checks is full. Once one login of a burst passes, the rest need no hash.

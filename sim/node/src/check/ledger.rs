@@ -216,8 +216,7 @@ fn on_commit(world: &World, ledger: &Ledger, entry: &Entry) {
     for name in changes.iter().filter_map(reserved).filter(|it| it.starts_with("groups/")) {
         world.check("durable-order", durable::on_record(world, log, name));
     }
-    let is_undecided =
-        world.setup.has_peer_token && log.record("access/state", log.end()).is_null();
+    let is_undecided = log.record("access/state", log.end()).is_null();
     if is_undecided
         && !log.members().learners.is_empty()
         && log.members().names.len() > world.setup.nodes

@@ -2,7 +2,7 @@
 
 use super::ensure;
 use super::ledger::Log;
-use super::rights::{LOGIN_NOTE, has_administrator, record};
+use super::rights::{has_administrator, is_login, record};
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
 use serde_json::Value;
@@ -36,8 +36,7 @@ fn access(
     let intents = world.intents.borrow();
     if name == "state" {
         let is_open = !has_administrator(log, log.end()) && new["strangers"] == "allowed";
-        let was_open =
-            old["strangers"] == "allowed" || old.is_null() && !world.setup.has_peer_token;
+        let was_open = old["strangers"] == "allowed";
         ensure!(
             !is_open || was_open || intents.opens,
             "the cluster was opened to strangers unasked"
@@ -68,8 +67,7 @@ fn access(
         let fastest_clock_ms = (WALL_ORIGIN + world.now() + SKEW_MAX) / MILLISECOND;
         ensure!(
             intents.revocations.contains(name)
-                || old["note"] == LOGIN_NOTE
-                    && intents.revocations.contains(&format!("logins/{user}"))
+                || is_login(old) && intents.revocations.contains(&format!("logins/{user}"))
                 || old["expires_ms"].as_u64().is_some_and(|at| at <= fastest_clock_ms)
                 || record(log, &format!("users/{user}"), log.end())["id"] != old["user_id"],
             "the valid token {old} was removed"

@@ -179,14 +179,28 @@ pub(crate) fn record<'a>(log: &'a Log, name: &str, index: u64) -> &'a Value {
 
 /// The name of a token's record.
 pub(crate) fn token_record(token: &str) -> String {
-    let digest = Sha256::digest(token);
+    format!("tokens/{}", sha256(token))
+}
+
+fn sha256(text: &str) -> String {
+    let digest = Sha256::digest(text);
     let (halves, _) = digest.as_chunks();
     let [high, low] = [halves[0], halves[1]].map(u128::from_be_bytes);
-    format!("tokens/{high:032x}{low:032x}")
+    format!("{high:032x}{low:032x}")
 }
 
 pub(crate) fn has_administrator(log: &Log, index: u64) -> bool {
     record(log, "state", index)["administrators"].as_object().is_some_and(|all| !all.is_empty())
+}
+
+/// True for a token that a new password must end.
+pub(crate) fn is_login(token: &Value) -> bool {
+    token["note"] == LOGIN_NOTE || !token["password_id"].is_null()
+}
+
+/// What a login records of the password in a user's record.
+pub(crate) fn password_id(user: &Value) -> Value {
+    user["password"].as_str().map(sha256).into()
 }
 
 /// True if this is the password in a user's record.
@@ -214,11 +228,7 @@ impl Claim {
             Caller::Member => return Some(Identity::Member),
             Caller::Forger => return None,
             _ if !has_administrator(log, index) => {
-                let is_open = match state.is_null() {
-                    true => !world.setup.has_peer_token,
-                    false => state["strangers"] == "allowed",
-                };
-                return is_open.then_some(Identity::Anybody);
+                return (state["strangers"] == "allowed").then_some(Identity::Anybody);
             }
             Caller::Anonymous | Caller::Certificate(_, false) => return None,
             Caller::Certificate(name, true) => (*name, &Value::Null),
@@ -234,7 +244,11 @@ impl Claim {
         let is_valid = match &self.caller {
             Caller::Password(_, password) => has_password(world, user, password),
             Caller::Certificate(..) => !user.is_null(),
-            _ => user["id"] == token["user_id"] && !has_expired,
+            _ => {
+                let password = &token["password_id"];
+                let has_ended = !password.is_null() && *password != password_id(user);
+                user["id"] == token["user_id"] && !has_expired && !has_ended
+            }
         };
         let roles = texts(&user["roles"]).map(|role| record(log, &format!("roles/{role}"), index));
         let grants = match state["administrators"][name] == user["id"] {

@@ -7,7 +7,8 @@ use super::conditions::{
 use super::request::{Request, body, json, number};
 use super::{streams, topics};
 use crate::check::rights::{
-    Caller, Claim, LOGIN_NOTE, Right, has_administrator, has_password, texts, token_record,
+    Caller, Claim, LOGIN_NOTE, Right, has_administrator, has_password, is_login, password_id,
+    texts, token_record,
 };
 use crate::focus::Feature;
 use crate::slots::Slot;
@@ -458,8 +459,7 @@ impl Access {
             Method::SetPassword => {
                 let is_set =
                     is_written && *user == patched(old, &select(user, "password")) && has_secret();
-                let revokes =
-                    tokens.iter().all(|(hash, it)| it["note"] != LOGIN_NOTE || is_gone(hash));
+                let revokes = tokens.iter().all(|(hash, it)| !is_login(it) || is_gone(hash));
                 (json!({ "name": name }), vec![is_set && revokes])
             }
             Method::RemoveUser => {
@@ -504,10 +504,13 @@ impl Access {
         let token = versions.find(|it| !it.is_null()).unwrap_or(&Value::Null);
         let created = number(token, "created_ms");
         let expires = self.lasts_s.map(|it| it.saturating_mul(1000).saturating_add(created));
-        let stored = json!({
+        let mut stored = json!({
             "user": name, "user_id": at.record(USER, name)["id"], "note": self.note,
             "created_ms": created, "expires_ms": expires,
         });
+        if matches!(&at.request.caller, Caller::Password(own, _) if own == name) {
+            stored["password_id"] = password_id(at.record(USER, name));
+        }
         let made =
             json!({ "id": hash[..16], "user": name, "token": secret, "expires_ms": expires });
         (made, vec![*token == stored && is_new(at, token)])

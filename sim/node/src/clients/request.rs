@@ -250,10 +250,6 @@ impl Request {
         if self.need <= Need::Read && world.machines[self.machine].process() != self.process {
             return Ok(());
         }
-        // A node without the peer token never joins, and is as open as any new node without one.
-        if world.setup.has_peer_token && world.machines[self.machine].peer_token.get().is_none() {
-            return Ok(());
-        }
         match result {
             Err(error) if matches!(error.kind, Kind::Forbidden | Kind::Unauthenticated) => {
                 // An unknown token is rejected only after a barrier, except by a status call.
