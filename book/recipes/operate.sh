@@ -199,6 +199,10 @@ within 15 has_records n1=$dev/n1 "${others[@]}"
 holdfast kv put colour black
 stop_all
 
+section 'Access after a restore'
+skip 'the configuration file is elsewhere here'
+holdfast restore /backup/2026-12-22.image --dry-run --config $dev/n1.toml
+
 section 'Restore a backup'
 for node in n1 n2 n3; do holdfast restore /backup/2026-12-22.image --config $dev/$node.toml; done
 for node in n1 n2 n3; do start $node; done

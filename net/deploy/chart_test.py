@@ -275,6 +275,13 @@ class Restore(unittest.TestCase):
         with self.assertRaisesRegex(Rejected, "no machine can mount images"):
             install([*data, *in_zones("images", "d")], restore="images/a.image")
 
+    def test_returning_access_is_checked_before_any_state_is_set_aside(self):
+        for consent in [False, True]:
+            objects = install(data_claims(3), restore="data-holdfast-0/a.image", acceptReturningAccess=consent)
+            script = pod(objects, "Job/holdfast-0-restore")["containers"][0]["command"][-1]
+            self.assertLess(script.index("--dry-run"), script.index("--set-aside"))
+            self.assertEqual(script.count("--accept-returning-access"), 2 * consent)
+
     def test_only_a_missing_claim_is_created(self):
         for count in [0, 1]:
             objects = install([claim("images"), *data_claims(count)], restore="images/a.image")

@@ -54,6 +54,7 @@ mod readiness;
 mod recovery;
 mod repair;
 mod retries;
+mod revocation;
 mod short_timers;
 mod snapshots;
 mod stale_access;

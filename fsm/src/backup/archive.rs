@@ -5,7 +5,7 @@
 //! An image without streams has the same bytes as in earlier releases.
 
 use super::bootstrap::{bootstrap, next_frame};
-use super::{BackupError, Checker, Footprint, RestoredIdentity};
+use super::{BackupError, Checker, Footprint, RestoredIdentity, Row};
 use crate::header::Header;
 use crate::records::details::read;
 use crate::records::streams::{group_key, stream_key};
@@ -89,6 +89,8 @@ pub struct Verifier {
     streams: Option<StreamContents>,
     contents: Option<Contents>,
     footprint: Footprint,
+    keeps: Option<fn(TableId, &[u8]) -> bool>,
+    kept: Vec<Row>,
 }
 
 fn invalid(why: impl Into<String>) -> BackupError {
@@ -96,6 +98,17 @@ fn invalid(why: impl Into<String>) -> BackupError {
 }
 
 impl Verifier {
+    /// A verifier that also keeps those rows of the metadata group whose table and key pass a test.
+    #[must_use]
+    pub fn keeping(keeps: fn(TableId, &[u8]) -> bool) -> Self {
+        Self { keeps: Some(keeps), ..Self::default() }
+    }
+
+    /// Returns the rows that were [kept](Self::keeping). They are reliable only if [`Self::finish`] then succeeds.
+    pub fn take_kept(&mut self) -> Vec<Row> {
+        std::mem::take(&mut self.kept)
+    }
+
     /// Verifies the next bytes of the image.
     ///
     /// # Errors
@@ -115,6 +128,10 @@ impl Verifier {
             self.state.scan(&frame, |table, key, value| {
                 self.tally.count(table, key, value);
                 self.footprint.add(1 + key.len() + value.len());
+                if self.keeps.is_some_and(|keeps| keeps(table, key)) {
+                    let key = Bytes::copy_from_slice(key);
+                    self.kept.push((table, key, Bytes::copy_from_slice(value)));
+                }
             })?;
             if self.state.is_complete() {
                 self.end_state()?;
@@ -127,6 +144,7 @@ impl Verifier {
         let header = std::mem::take(&mut self.state).finish()?;
         let Tally { keys, stream_group, streams } = std::mem::take(&mut self.tally);
         if header.group != 0 {
+            self.kept.clear();
             return match self.streams.replace(StreamContents { header, ..streams }) {
                 Some(_) => Err(invalid("it has more than one group before the metadata group")),
                 None => Ok(()),

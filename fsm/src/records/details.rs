@@ -40,6 +40,22 @@ pub struct TopicDetails {
     pub labels: BTreeMap<String, String>,
 }
 
+impl TopicDetails {
+    /// True if this key of the `kv` table holds the details of some topic.
+    #[must_use]
+    pub fn is_key(key: &[u8]) -> bool {
+        key.starts_with(TOPICS_PREFIX.as_bytes()) && key.ends_with(b"/details")
+    }
+
+    /// Finds the details of a topic among rows of the `kv` table.
+    #[must_use]
+    pub fn among(rows: &BTreeMap<Bytes, KvValue>, topic: &Stamp) -> Self {
+        // The keys of a row lack the table number that full keys start with.
+        let row = rows.get(&details_key(topic)[1..]).cloned();
+        read(row).map(|(details, _)| details).unwrap_or_default()
+    }
+}
+
 /// The totals of the schemas of one topic, or of all topics.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaCount {

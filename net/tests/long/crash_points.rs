@@ -13,7 +13,9 @@ use holdfast_host::restore::files::preview;
 use holdfast_log::home::group_dir;
 use holdfast_log::{HomeOptions, Identity, LogOptions};
 use holdfast_node::restore::recover::{Consent, recover};
-use holdfast_node::restore::{RestoreError, import, restore_member, set_aside, undo};
+use holdfast_node::restore::{
+    RestoreError, ReturningAccess, import, restore_member, set_aside, undo,
+};
 use holdfast_sim_node::testbed::crashes::{
     Command, Image, Recording, Search, Start, Visit, replay,
 };
@@ -167,7 +169,8 @@ impl Fixture {
 
     fn restore(&self, members: [&str; 2]) -> Result<(), String> {
         let readers: [&mut dyn std::io::Read; 2] = [&mut &self.backup[..], &mut &self.backup[..]];
-        done(restore_member(readers, "image", &self.dir, "n1", &members.map(str::to_owned)))
+        let members = members.map(str::to_owned);
+        done(restore_member(readers, "image", &self.dir, "n1", &members, ReturningAccess::Reject))
     }
 
     /// Visits each command with a directory that it applies to.

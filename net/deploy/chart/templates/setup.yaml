@@ -71,6 +71,7 @@ metadata:
 spec: {{- include "holdfast.claim" .Values.storage | nindent 2 }}
 {{- end }}
 {{- range $index, $pod := prepend $pods $first | uniq }}
+{{- $consent := ternary " --accept-returning-access" "" (eq (toString $.Values.acceptReturningAccess) "true") }}
 {{- $mountsSource := and (eq $pod $first) (not $inPlace) }}
 ---
 apiVersion: batch/v1
@@ -96,13 +97,13 @@ spec:
             - -ec
             - |
               {{- if eq $pod $first }}
-              holdfast verify "$IMAGE"
+              holdfast restore "$IMAGE" --dry-run --data-dir "$DIR"{{ $consent }}
               {{- end }}
               {{- if has $pod $pods }}
               [ ! -e "$DIR" ] || holdfast recover "$DIR" --set-aside
               {{- end }}
               {{- if eq $pod $first }}
-              holdfast import "$IMAGE" --name {{ $pod }} --data-dir "$DIR"
+              holdfast import "$IMAGE" --name {{ $pod }} --data-dir "$DIR"{{ $consent }}
               {{- end }}
           env:
             - {name: DIR, value: {{ include "holdfast.dataDir" $ | quote }}}

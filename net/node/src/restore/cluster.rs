@@ -5,12 +5,13 @@
 //! remember their image, and join only a cluster that was restored from the same one.
 
 use super::import::{Occupant, Origin, clear_for, import_into, take_rest};
+use super::inventory::Inventory;
 use super::space::{Room, lacks_space};
-use super::{Expected, RestoreError, former};
+use super::{Comparison, Expected, RestoreError, ReturningAccess, former};
 use super::{of_image, open_owned, redundant_files, set_aside_without, unusable};
 use crate::config::check_name;
 use holdfast_env as env;
-use holdfast_fsm::backup::{Contents, Verifier};
+use holdfast_fsm::backup::Contents;
 use holdfast_host::restore::files;
 use holdfast_log::{Disk, RealDisk, inspect};
 use std::io::{self, Read};
@@ -23,6 +24,8 @@ pub struct Restored {
     pub contents: Contents,
     /// The folder with the node's previous state, if it had any.
     pub kept: Option<String>,
+    /// How the image differs from that state.
+    pub comparison: Comparison,
 }
 
 /// Prepares the stopped node `name` to be one of the `members` of a restored cluster. `image` has two readers of the
@@ -33,18 +36,21 @@ pub fn restore_member(
     dir: &Path,
     name: &str,
     members: &[String],
+    access: ReturningAccess,
 ) -> Result<Restored, RestoreError> {
     let failed = |error: io::Error| unusable(dir, &error);
     let first = check_members(name, members)?;
-    let mut verifier = Verifier::default();
+    let mut verifier = Inventory::verifier();
     take_rest(&mut verifier, for_checking).map_err(|error| of_image(image_name, error))?;
     let footprint = verifier.footprint();
-    let contents = verifier.finish().map_err(|error| of_image(image_name, error))?;
+    let image = Inventory::of(verifier).map_err(|error| of_image(image_name, error))?;
 
     env::create_disk(dir).map_err(failed)?;
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
     let occupant = Occupant::of_own_directory(&disk)?;
     check_owner(&disk, occupant, name)?;
+    let comparison = Comparison::of(&image, &disk)?.permit(access)?;
+    let contents = image.contents;
     let redundant = (occupant == Occupant::Member).then(|| redundant_files(&disk));
     let room = Room::of(&disk, redundant.as_ref()).map_err(failed)?;
     if let missing @ 1.. = room.missing(footprint, &contents) {
@@ -69,7 +75,8 @@ pub fn restore_member(
     }
     // An interrupted call may not have synced its last change.
     disk.sync_dir("").map_err(failed)?;
-    Ok(Restored { contents, kept: files::last_member_set_aside(&disk).map_err(failed)? })
+    let kept = files::last_member_set_aside(&disk).map_err(failed)?;
+    Ok(Restored { contents, kept, comparison })
 }
 
 fn identity_name(disk: &RealDisk) -> Option<String> {

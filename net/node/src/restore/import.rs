@@ -5,7 +5,9 @@
 //! Invariant: the marker is created only where no member has run, so no state of a member is ever removed.
 
 use super::expected::fingerprint;
+use super::inventory::Inventory;
 use super::space::{Room, lacks_space};
+use super::{Comparison, ReturningAccess};
 use super::{Expected, History, RestoreError, of_image, owned, random, restore_on, unusable};
 use crate::config::check_name;
 use holdfast_consensus::ClusterId;
@@ -27,9 +29,11 @@ use std::path::Path;
 const READ_BYTES: usize = 64 << 10;
 
 /// Restores an image into `dir` as a new cluster, whose only member is `name`. Partition records stay in place.
-/// A directory that holds a member is [`RestoreError::Rejected`].
+/// A directory that holds a member is [`RestoreError::Rejected`]. So is an image that brings back access which a state
+/// that was set aside there no longer grants.
 pub fn import(image: &mut dyn Read, dir: &Path, name: &str) -> Result<Contents, RestoreError> {
-    import_named(image, "the backup", dir, name).map(|(contents, _)| contents)
+    import_named(image, "the backup", dir, name, ReturningAccess::Reject)
+        .map(|(contents, _)| contents)
 }
 
 /// Like [`import()`], and also returns the new cluster id. Errors call the image `image_name`.
@@ -38,6 +42,7 @@ pub fn import_named(
     image_name: &str,
     dir: &Path,
     name: &str,
+    access: ReturningAccess,
 ) -> Result<(Contents, ClusterId), RestoreError> {
     check_name("name", name).map_err(|e| RestoreError::Rejected(e.to_string().into()))?;
     let failed = |e: io::Error| unusable(dir, &e);
@@ -48,14 +53,14 @@ pub fn import_named(
         _ => failed(e),
     })?;
     let room = Room::of(&disk, None).map_err(failed)?;
-    import_into((image, image_name), &disk, name, Origin::Import(room))
+    import_into((image, image_name), &disk, name, Origin::Import(room, access))
 }
 
 /// The command that imports.
 #[derive(Copy, Clone)]
 pub(super) enum Origin<'a> {
     /// The image must fit in this room. The size of a piped image is known only at its end.
-    Import(Room),
+    Import(Room, ReturningAccess),
     /// It has verified these contents, and checked the space. The member adds the expected nodes after its start.
     Restore(&'a Expected, &'a Contents),
 }
@@ -70,7 +75,7 @@ pub(super) fn import_into(
     let failed = |e: io::Error| unusable(disk.root(), &e);
     let fresh = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
     let epoch = match origin {
-        Origin::Import(_) => random()?,
+        Origin::Import(..) => random()?,
         Origin::Restore(_, verified) => {
             restored_epoch(descendant(verified.metadata.cluster, fresh), fingerprint(verified))
         }
@@ -104,7 +109,7 @@ fn restore_if_it_fits(
     new: History,
     origin: Origin<'_>,
 ) -> Result<Contents, RestoreError> {
-    let mut verifier = Verifier::default();
+    let mut verifier = Inventory::verifier();
     let written = restore_on(&mut verifier, image, disk, name, new);
     let invalid = |error| of_image(image_name, error);
     if let Err(error @ (BackupError::Image(_) | BackupError::Read(_))) = written {
@@ -112,12 +117,18 @@ fn restore_if_it_fits(
     }
     take_rest(&mut verifier, image).map_err(invalid)?;
     let footprint = verifier.footprint();
-    let contents = verifier.finish().map_err(invalid)?;
-    if let Origin::Import(room) = origin
-        && let missing @ 1.. = room.missing(footprint, &contents)
-    {
-        return Err(lacks_space(disk, missing, "import into another directory with --data-dir"));
+    let inventory = Inventory::of(verifier).map_err(invalid)?;
+    if let Origin::Import(room, access) = origin {
+        if let missing @ 1.. = room.missing(footprint, &inventory.contents) {
+            return Err(lacks_space(
+                disk,
+                missing,
+                "import into another directory with --data-dir",
+            ));
+        }
+        Comparison::of(&inventory, disk)?.permit(access)?;
     }
+    let contents = inventory.contents;
     if matches!(origin, Origin::Restore(_, verified) if *verified != contents) {
         return Err(RestoreError::Environment(
             format!("{image_name} changed while it was read").into(),
@@ -215,7 +226,7 @@ pub(super) fn clear_for(
 /// Clears the directory, unless it belongs to a member or to another program.
 fn claim(disk: &RealDisk, origin: Origin<'_>) -> Result<(), RestoreError> {
     match (Occupant::of_own_directory(disk)?, origin) {
-        (Occupant::Member, _) | (Occupant::UnusedRestore, Origin::Import(_)) => {
+        (Occupant::Member, _) | (Occupant::UnusedRestore, Origin::Import(..)) => {
             let why = "it holds a member, which may be newer than the image. To import anyway, first set its \
                        Raft state aside";
             Err(occupied(disk.root(), Problem::new(why, Remedy::SetAside)))

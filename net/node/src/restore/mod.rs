@@ -1,18 +1,22 @@
 //! Disaster recovery: starts a new history from an image, or from the directory of a surviving member.
 
 mod cluster;
+mod comparison;
 pub mod etcd_file;
 mod expected;
 pub(crate) mod former;
 mod import;
+mod inventory;
 pub mod offline;
 pub mod recover;
 mod space;
 mod undo;
 
 pub use cluster::{Restored, restore_member};
+pub use comparison::{Comparison, Replaced, ReturningAccess, compare};
 pub(crate) use expected::Expected;
 pub use import::{import, import_named};
+pub use inventory::{Item, Named};
 pub use undo::undo;
 
 use holdfast_consensus::fault::{HasRemedy, Problem, Remedy};

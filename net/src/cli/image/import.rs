@@ -1,6 +1,6 @@
 //! `holdfast import`: bootstraps a cluster of one member from an image.
 
-use super::{Failure, Input, summary, warn_of_streams};
+use super::{AccessArgs, Failure, Input, summary, warn_of_streams};
 use crate::cli::print_line;
 use crate::cli::recover::ADD_THE_OTHERS;
 use clap::Args;
@@ -20,6 +20,8 @@ pub(in crate::cli) struct ImportArgs {
     /// Its data directory, which must not hold a member. Partition records in it are kept
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Print only JSON on standard output
     #[arg(long)]
     pub(in crate::cli) json: bool,
@@ -31,11 +33,12 @@ pub(in crate::cli) fn import(args: &ImportArgs) -> Result<(), Failure> {
         (Input::open(&args.file, "imported", "import")?, args.data_dir.as_path());
     let (image_name, existed) = (image.name.clone(), dir.exists());
     let (contents, cluster) =
-        import_named(&mut image, &image_name, dir, &args.name).inspect_err(|_| {
-            if !existed && let Err(e) = fs::remove_dir(dir) {
-                tracing::debug!("the new directory was not removed: {e}");
-            }
-        })?;
+        import_named(&mut image, &image_name, dir, &args.name, args.access.returning())
+            .inspect_err(|_| {
+                if !existed && let Err(e) = fs::remove_dir(dir) {
+                    tracing::debug!("the new directory was not removed: {e}");
+                }
+            })?;
     warn_of_streams(&contents);
     if args.json {
         let mut json = super::json(&contents);

@@ -1,13 +1,15 @@
 //! `holdfast restore`: the same command on every node restores a cluster from an image.
 
-use super::{Failure, Input, summary, warn_of_streams};
+use super::{AccessArgs, Failure, Input, summary, warn_of_streams};
 use crate::cli::config::Sources;
 use crate::cli::{print_line, say};
 use clap::Args;
+use holdfast_fsm::backup::Contents;
 use holdfast_host::config::path;
-use holdfast_node::restore::{Restored, restore_member, undo};
+use holdfast_node::restore::{Restored, ReturningAccess, compare, restore_member, undo};
 use holdfast_node::stderr::format_time;
 use serde_json::json;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -28,6 +30,11 @@ pub(in crate::cli) struct RestoreArgs {
     /// Names of all nodes to restore, in the same order on each [default: those in initial_members]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     members: Vec<String>,
+    /// Change nothing, and print which users, tokens and topics would return or vanish. Exits with 1 if the restore needs --accept-returning-access
+    #[arg(long, conflicts_with = "undo")]
+    dry_run: bool,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Put back the state that was last set aside, unless another member has run on the directory since
     #[arg(long, conflicts_with = "file")]
     undo: bool,
@@ -47,6 +54,10 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let dir = required(args.data_dir.or(settings.data_dir), "--data-dir")?;
     let dir = path::absolute("data_dir", &dir).map_err(|why| Failure::usage(why.to_string()))?;
     let Some(file) = args.file else { return put_back(&dir, args.json) };
+    let access = args.access.returning();
+    if args.dry_run {
+        return preview(&file, &dir, access, args.json);
+    }
     let name = required(args.name.or(settings.name), "--name")?;
     let mut listed =
         Vec::from_iter(settings.initial_members.into_iter().flatten().map(|member| member.name));
@@ -65,8 +76,9 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let mut for_import = Input::open(&file, "restored", "restore")?;
     let modified = modified(&file);
     let image_name = for_checking.name.clone();
-    let Restored { contents, kept } =
-        restore_member([&mut for_checking, &mut for_import], &image_name, &dir, &name, &members)?;
+    let readers: [&mut dyn Read; 2] = [&mut for_checking, &mut for_import];
+    let Restored { contents, kept, comparison } =
+        restore_member(readers, &image_name, &dir, &name, &members, access)?;
     warn_of_streams(&contents);
     let kept = kept.map(|folder| dir.join(folder).display().to_string());
     if kept.is_none() {
@@ -80,16 +92,12 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         json["members"] = members.into();
         json["modified"] = modified.into();
         json["kept"] = kept.into();
+        json["comparison"] = json!(comparison);
         print_line(&json.to_string());
         return Ok(());
     }
-    print_line(&format!(
-        "The image has the state of cluster {} through {}: {}. Its file is dated {}.",
-        contents.metadata.cluster,
-        contents.metadata.last,
-        summary(&contents),
-        modified.as_deref().unwrap_or("at an unknown time")
-    ));
+    print_line(&describe(&contents, modified.as_deref()));
+    print_line(&comparison.to_string());
     if let Some(kept) = kept {
         print_line(&format!("The previous state of {name} is in {kept}."));
     }
@@ -99,6 +107,38 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         members.join(", ")
     ));
     Ok(())
+}
+
+/// Prints what a restore would change.
+fn preview(file: &Path, dir: &Path, access: ReturningAccess, as_json: bool) -> Result<(), Failure> {
+    let mut image = Input::open(file, "verified", "restore")?;
+    let image_name = image.name.clone();
+    let (contents, comparison) = compare(&mut image, &image_name, dir)?;
+    warn_of_streams(&contents);
+    let modified = modified(file);
+    let mut json = super::json(&contents);
+    json["modified"] = json!(modified);
+    json["comparison"] = json!(comparison);
+    if !as_json {
+        print_line(&describe(&contents, modified.as_deref()));
+        print_line(&comparison.to_string());
+    }
+    if comparison.returns_access() && access == ReturningAccess::Reject {
+        let why = "access would return, so the restore needs --accept-returning-access";
+        return Err(Failure::check(why).with(json));
+    }
+    print_line(&if as_json { json.to_string() } else { "Nothing was changed.".to_owned() });
+    Ok(())
+}
+
+fn describe(contents: &Contents, modified: Option<&str>) -> String {
+    format!(
+        "The image has the state of cluster {} through {}: {}. Its file is dated {}.",
+        contents.metadata.cluster,
+        contents.metadata.last,
+        summary(contents),
+        modified.unwrap_or("at an unknown time")
+    )
 }
 
 /// The modification time of the file, in UTC. An image itself has no date.

@@ -26,7 +26,9 @@ use holdfast_log::Disk;
 use holdfast_log::home::SET_ASIDE_PREFIX;
 use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_node::restore::recover::{Consent, recover};
-use holdfast_node::restore::{History, offline, restore, restore_member, set_aside, undo};
+use holdfast_node::restore::{
+    History, ReturningAccess, offline, restore, restore_member, set_aside, undo,
+};
 use holdfast_service::keys::ListKeys;
 use holdfast_service::next_step::AlarmKind;
 use holdfast_service::{Consistency, Context, Need, Service};
@@ -142,6 +144,7 @@ pub(super) async fn restore_on(drill: &Drill<'_>, machine: &Machine, image: &[u8
             Path::new(DATA_DIR),
             &name,
             &members,
+            ReturningAccess::Accept,
         )
     };
     let last_entry = || Survivor::read(machine, 0).map(|survivor| survivor.last);
