@@ -2,9 +2,9 @@
 //! meaning it changes.
 
 use crate::dump::{self, Queries};
-use crate::statement::{Rows, is_among, is_local, quote, values, words};
+use crate::statement::{Rows, is_among, is_local, quote, rejection, values, words};
 use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_DQS_DDL, SQLITE_DBCONFIG_DQS_DML};
-use rusqlite::{Connection, Error, Result, ffi, params_from_iter};
+use rusqlite::{Connection, Result, params_from_iter};
 use std::collections::BTreeMap;
 
 const COLUMNS: &str =
@@ -46,10 +46,6 @@ fn by_table(connection: &Connection, query: &str) -> Result<BTreeMap<String, Vec
         tables.entry(table).or_default().push(text);
     }
     Ok(tables)
-}
-
-fn rejection(why: String) -> Error {
-    Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), Some(why))
 }
 
 /// True if a table or one of its indexes has a double-quoted string. SQLite reads `"open"` as text until a column has

@@ -5,6 +5,9 @@
 //!
 //! | rejected | reason |
 //! |---|---|
+//! | `random()`, `randomblob()`, `CURRENT_TIMESTAMP`, and date functions with `'now'`, `'localtime'` or `'utc'` | Each member would get another value. The statement fails when it calls one, also through a default, a view or a trigger. Pass such values as parameters. |
+//! | `changes()`, `total_changes()`, `last_insert_rowid()`, `sqlite_version()`, `sqlite_schema` and `dbstat` | They depend on the member. Use `RETURNING`, or a query. |
+//! | the largest rowid | SQLite would pick the next ones at random. |
 //! | several statements in one command | A command is one statement. A trigger's body may have several. |
 //! | `COMMIT`, `INSERT OR ROLLBACK` and the like | They would end the transaction of a whole batch. |
 //! | deferred foreign keys | They would make the commit of a whole batch fail. |
@@ -25,19 +28,24 @@
 //! - **Import with a rollback journal.** With a WAL, an import needs its size twice.
 
 mod alter;
+mod determinism;
 mod dump;
 mod statement;
 
 pub use statement::{Rows, Statement, Value};
 
+use determinism::Checks;
 use holdfast::store::{Directory, Note, Result};
 use holdfast::{Context, Store};
 use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 use rusqlite::{Connection, OpenFlags, Transaction};
 use std::io::{Read, Write};
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// The version that rejects nondeterministic SQL. Older entries must still have the effect that they had.
+const DETERMINISTIC: u16 = 1;
 /// The length of the WAL at which a checkpoint is due. It is SQLite's default, about 4 MiB.
 const CHECKPOINT_FRAMES: i64 = 1000;
 /// The size to which the WAL shrinks after a large transaction or a long reader.
@@ -87,6 +95,22 @@ fn checkpoint_if_due(writer: &Connection) -> rusqlite::Result<()> {
 pub struct Sqlite {
     path: PathBuf,
     writer: Mutex<Connection>,
+    /// The checks of `writer`, from the first command that needs them.
+    checks: Option<Checks>,
+}
+
+/// The transaction of a batch of commands.
+pub struct Writing<'a> {
+    transaction: Transaction<'a>,
+    checks: &'a mut Option<Checks>,
+}
+
+impl Deref for Writing<'_> {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.transaction
+    }
 }
 
 impl Sqlite {
@@ -107,11 +131,11 @@ impl Store for Sqlite {
     type Command = Statement;
     /// The rows that the statement returns, or why SQLite has rejected it.
     type Reply = std::result::Result<Rows, String>;
-    type Transaction<'a> = Transaction<'a>;
+    type Transaction<'a> = Writing<'a>;
     type Reader = Connection;
 
     const NAME: &'static str = "sqlite";
-    const VERIFY_BACKUPS: bool = true;
+    const VERSION: u16 = DETERMINISTIC;
 
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("data.sqlite");
@@ -120,34 +144,39 @@ impl Store for Sqlite {
         writer.execute_batch(
             "CREATE TABLE IF NOT EXISTS holdfast_notes (key BLOB PRIMARY KEY, value BLOB) WITHOUT ROWID",
         )?;
-        Ok(Self { path, writer: Mutex::new(writer) })
+        Ok(Self { path, writer: Mutex::new(writer), checks: None })
     }
 
-    fn begin(&mut self) -> Result<Transaction<'_>> {
-        Ok(self.writer.get_mut().unwrap_or_else(PoisonError::into_inner).transaction()?)
+    fn begin(&mut self) -> Result<Writing<'_>> {
+        let writer = self.writer.get_mut().unwrap_or_else(PoisonError::into_inner);
+        Ok(Writing { transaction: writer.transaction()?, checks: &mut self.checks })
     }
 
     /// Clients create the tables.
-    fn migrate(_: &mut Transaction<'_>, _: &Context) -> Result<()> {
+    fn migrate(_: &mut Writing<'_>, _: &Context) -> Result<()> {
         Ok(())
     }
 
     fn apply(
-        transaction: &mut Transaction<'_>,
+        writing: &mut Writing<'_>,
         statement: Statement,
-        _: &Context,
+        context: &Context,
     ) -> Result<Self::Reply> {
-        if let Err(why) = statement.check() {
+        let Writing { transaction, checks } = writing;
+        if context.version() >= DETERMINISTIC && checks.is_none() {
+            **checks = Some(Checks::install(transaction)?);
+        }
+        if let Err(why) = statement.check(checks.as_ref()) {
             return Ok(Err(why));
         }
-        match statement.apply(transaction) {
+        match statement.apply(transaction, checks.as_ref()) {
             Err(error) if statement::is_local(&error) => Err(error.into()),
             result => Ok(result.map_err(|error| error.to_string())),
         }
     }
 
-    fn set_note(transaction: &mut Transaction<'_>, key: &[u8], value: Option<&[u8]>) -> Result<()> {
-        let prepare = |sql| transaction.prepare_cached(sql);
+    fn set_note(writing: &mut Writing<'_>, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        let prepare = |sql| writing.prepare_cached(sql);
         match value {
             Some(value) => {
                 prepare("REPLACE INTO holdfast_notes VALUES (?, ?)")?.execute([key, value])?
@@ -157,7 +186,7 @@ impl Store for Sqlite {
         Ok(())
     }
 
-    fn commit(transaction: Transaction<'_>) -> Result<()> {
+    fn commit(Writing { transaction, .. }: Writing<'_>) -> Result<()> {
         // `Transaction::commit` would give up the connection, which the checkpoint needs.
         transaction.execute_batch("COMMIT")?;
         Ok(checkpoint_if_due(&transaction)?)

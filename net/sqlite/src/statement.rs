@@ -1,9 +1,10 @@
 //! SQL statements and their values.
 
 use crate::alter;
+use crate::determinism::{Checks, LOCAL_TABLES};
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Batch, Connection, ErrorCode, Row, ToSql, params_from_iter};
+use rusqlite::{Batch, Connection, ErrorCode, Row, ToSql, ffi, params_from_iter};
 use serde::{Deserialize, Serialize};
 
 /// The statements that change only the replicated data.
@@ -101,13 +102,16 @@ impl Statement {
     }
 
     /// Rejects what a replica cannot run. It looks at words, so it also rejects them in names and in quoted text.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self, checks: Option<&Checks>) -> Result<(), String> {
         let mut words = words(&self.sql);
         if !words.next().is_some_and(|verb| is_among(verb, &VERBS)) {
             return Err(format!("a statement must start with one of {}", VERBS.join(", ")));
         }
+        let tables: &[&str] = if checks.is_some() { &LOCAL_TABLES } else { &[] };
         match words.find(|word| {
-            is_among(word, &FORBIDDEN) || word.to_ascii_uppercase().starts_with(PRAGMA)
+            is_among(word, &FORBIDDEN)
+                || is_among(word, tables)
+                || word.to_ascii_uppercase().starts_with(PRAGMA)
         }) {
             Some(word) => {
                 Err(format!("`{word}` is not supported; if it is text, pass it as a parameter"))
@@ -121,10 +125,18 @@ impl Statement {
     }
 
     /// The savepoint undoes a statement that fails halfway, and keeps the rest of the batch.
-    pub(crate) fn apply(&self, writer: &Connection) -> rusqlite::Result<Rows> {
+    pub(crate) fn apply(
+        &self,
+        writer: &Connection,
+        checks: Option<&Checks>,
+    ) -> rusqlite::Result<Rows> {
         writer.prepare_cached("SAVEPOINT command")?.execute([])?;
         let run = || self.run(writer);
         let result = if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
+        let result = match checks {
+            Some(checks) => checks.judge(result),
+            None => result,
+        };
         if self.starts_with(&SCHEMA_VERBS) {
             // An outdated statement in the cache fails with another message than on a member that has restarted.
             writer.flush_prepared_statement_cache();
@@ -156,6 +168,11 @@ impl Statement {
         }
         rows(&mut *connection.prepare_cached(sql)?)
     }
+}
+
+/// An error that the statement has caused.
+pub(crate) fn rejection(why: String) -> rusqlite::Error {
+    rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), Some(why))
 }
 
 /// True unless the statement itself has caused the error, as it then does on every member.

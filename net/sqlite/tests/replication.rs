@@ -1,10 +1,10 @@
 //! The store alone, and on three members.
 
 use holdfast::store::Result;
-use holdfast::{Builder, ErrorKind, Host, OnDisk};
+use holdfast::{Builder, Host, OnDisk};
 use holdfast_sqlite::{Rows, Sqlite, Statement, Value};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::net::TcpListener;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -90,6 +90,8 @@ async fn a_rejected_statement_changes_nothing_and_blocks_nobody() -> Result<()> 
         "CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT)",
         "CREATE VIRTUAL TABLE texts USING fts5 (body)",
         "CREATE TABLE late (n REFERENCES numbers (n) DEFERRABLE INITIALLY DEFERRED)",
+        "INSERT INTO numbers VALUES (random())",
+        "INSERT INTO numbers VALUES (CURRENT_TIMESTAMP)",
         "INSERT nonsense",
         "COMMIT",
         "DELETE FROM \"holdfast_notes\"",
@@ -99,23 +101,6 @@ async fn a_rejected_statement_changes_nothing_and_blocks_nobody() -> Result<()> 
     }
     let rows = hosts[2].read(|sqlite| sqlite.query(&sql("SELECT n FROM numbers"))).await??;
     assert_eq!(rows, [[Value::Integer(1)]]);
-    for host in hosts {
-        host.stop().await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn the_comparison_catches_a_statement_that_is_not_deterministic() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let hosts = three(directory.path()).await?;
-    hosts[0].execute_once("random", &sql("INSERT INTO numbers VALUES (random())")).await??;
-    let hasty = hosts[1].with_timeout(Duration::from_millis(200));
-    let started = Instant::now();
-    while hasty.read(|_| ()).await.err().is_none_or(|error| error.kind() != ErrorKind::Diverged) {
-        assert!(started.elapsed() < PATIENCE, "{:?}", hasty.status());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
     for host in hosts {
         host.stop().await?;
     }

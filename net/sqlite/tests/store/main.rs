@@ -1,5 +1,6 @@
 //! The store's methods, called directly.
 
+mod determinism;
 mod files;
 mod statements;
 
@@ -89,8 +90,12 @@ impl Member {
 
     /// Applies and commits one statement.
     fn execute(&mut self, sql: &str) -> Result<Reply> {
+        self.execute_at(Sqlite::VERSION, sql)
+    }
+
+    fn execute_at(&mut self, version: u16, sql: &str) -> Result<Reply> {
         let mut transaction = self.store.begin()?;
-        let context = Context::new(1, Duration::ZERO);
+        let context = Context::new(1, Duration::ZERO).with_version(version);
         let reply = Sqlite::apply(&mut transaction, Statement::new(sql, []), &context)?;
         Sqlite::commit(transaction)?;
         Ok(reply)
