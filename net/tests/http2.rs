@@ -54,7 +54,7 @@ impl Client {
         headers: &[(&str, &str)],
         body: impl Into<Body>,
     ) -> Task<(u16, String)> {
-        let mut request = Request::builder().method(method).uri(format!("http://node{path}"));
+        let mut request = Request::builder().method(method).uri(format!("http://localhost{path}"));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -131,7 +131,7 @@ fn concurrent_requests_get_the_same_responses_as_sequential_ones() {
             assert_eq!(found, status, "{method} {path}: {text}");
         }
         // The h2 library itself rejects oversized headers.
-        let large = Request::builder().uri("http://node/livez").header("x", header);
+        let large = Request::builder().uri("http://localhost/livez").header("x", header);
         let mut send = client.send.clone();
         let answer = send.send_request(large.body(Body::empty()).expect("a request")).await;
         assert_eq!(answer.expect("an answer").status(), 431);

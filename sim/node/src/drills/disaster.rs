@@ -27,7 +27,7 @@ use holdfast_log::home::SET_ASIDE_PREFIX;
 use holdfast_log::layout::EXPECTED_MEMBERS;
 use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_node::restore::{
-    History, ReturningAccess, offline, restore, restore_member, set_aside, undo,
+    History, ReturningAccess, import_named, offline, restore, restore_member, set_aside, undo,
 };
 use holdfast_service::keys::ListKeys;
 use holdfast_service::next_step::AlarmKind;
@@ -191,8 +191,9 @@ async fn import_on(world: &World, machine: &Machine, image: &[u8], keeps_cluster
             let command = move || Ok(restore(&mut &image[..], dir, &name, new).map(drop)?);
             world.run_command(machine, command).await.expect("the power does not fail")
         } else {
-            let command =
-                move || holdfast_node::restore::import(&mut &image[..], dir, &name).map(drop);
+            let command = move || {
+                import_named(&mut &image[..], "it", dir, &name, ReturningAccess::Accept).map(drop)
+            };
             despite_power_loss(world, machine, command).await
         };
         // An attempt that was interrupted at its very end has already created the member.
