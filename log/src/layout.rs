@@ -34,6 +34,8 @@ pub const LOCK: &str = "lock";
 pub const IDENTITY: &str = "identity";
 /// Exists once the member belongs to a cluster.
 pub const FORMED: &str = "formed";
+/// Lets an empty node bootstrap a cluster. It is removed once the node belongs to one.
+pub const BOOTSTRAP: &str = "bootstrap";
 /// The folder with the directories of additional groups.
 pub const GROUPS: &str = "groups";
 /// The record of an unfinished recovery. No member starts while it exists.
@@ -81,6 +83,7 @@ pub const FILES: &[(&str, &[Role])] = &[
     (GROUPS, &[Node, Restored, Budgeted]),
     (EXPECTED_MEMBERS, &[Node, Restored, Waiting]),
     (FORMER_MEMBERS, &[Member, Restored, Waiting]),
+    (BOOTSTRAP, &[Member, Waiting]),
     (ACCESS, &[Node, Waiting]),
     (IMPORT, &[Node]),
     (INCOMPLETE, &[Node]),

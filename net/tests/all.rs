@@ -36,6 +36,7 @@ mod http2;
 mod http_batch;
 mod http_rules;
 mod identity;
+mod init;
 mod keys;
 mod lagging;
 mod lease_rights;

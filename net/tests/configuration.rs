@@ -38,7 +38,8 @@ fn every_value_is_shown_with_where_it_comes_from() {
     let (file, token) = (dir.path().join("n1.toml"), dir.path().join("token"));
     std::fs::write(&token, "0123456789abcdef0123456789abcdef").expect("written");
     let text = format!(
-        "name = 'n1'\ndata_dir = '/data'\npeer_token_file = '{}'\nheartbeat_ms = 20\nlog = 'warn'\n\n\
+        "name = 'n1'\ndata_dir = '/data'\npeer_token_file = '{}'\nheartbeat_ms = 20\nlog = 'warn'\n\
+         insecure_plaintext = true\n\
          [[initial_members]]\nname = 'n1'\npeer = '10.0.0.1:7700'\n\
          [[initial_members]]\nname = 'n2'\npeer = '10.0.0.2:7700'\n",
         token.display()
@@ -116,6 +117,28 @@ fn addresses_are_fully_validated_before_startup() {
     }
     let both = [&ONE[..], &["--http-addr", "0.0.0.0:7700"]].concat();
     refused(&[], &both, &["http_addr", "peer_addr", "another port"]);
+}
+
+#[test]
+fn plaintext_beyond_loopback_needs_the_setting() {
+    let _testbed = Testbed::start();
+    let node = ["--name", "n1", "--data-dir", "/data", "--insecure-peers"];
+    for (key, http, members) in [
+        ("http_addr", "0.0.0.0:7600", "n1=127.0.0.1:7700"),
+        ("http_addr", "n1.example:7600", "n1=127.0.0.1:7700"),
+        ("peer_addr", "127.0.0.1:7600", "n1=10.0.0.1:7700"),
+        ("peer_addr", "localhost:7600", "n1=[fd00::1]:7700"),
+        ("initial_members", "[::1]:7600", "n1=127.0.0.1:7700,n2=10.0.0.2:7700"),
+    ] {
+        let args = [&node[..], &["--http-addr", http, "--initial-members", members]].concat();
+        refused(&[], &args, &[key, "holdfast cert create", "insecure_plaintext"]);
+        let serve = holdfast(&[&["serve"], &args[..]].concat());
+        assert_eq!(serve.status.code(), Some(2), "{}", stderr(&serve));
+        assert!(stderr(&serve).contains("unencrypted"), "{}", stderr(&serve));
+        checked(&[("HOLDFAST_INSECURE_PLAINTEXT", "true")], &args);
+    }
+    let open = [&ONE[..], &["--peer-addr", "0.0.0.0:7700", "--insecure-plaintext"]].concat();
+    refused(&[], &open, &["peer_token_file"]);
 }
 
 #[test]

@@ -445,7 +445,7 @@ fn restored_nodes_wait_for_the_first_member_instead_of_bootstrapping() {
     sleep(Duration::from_secs(10));
     waits_with(&trio, 0, &["was restored and waits for n1"]);
     let reason = waits_with(&trio, 1, &["restored from", "waits for n1", "--members", "--undo"]);
-    assert!(!reason.contains("cluster_state"), "{reason}");
+    assert!(!reason.contains("holdfast init"), "{reason}");
     trio.stop_all();
     for node in 1..3 {
         done(&restore(&trio, node, &[text(&image), "--members", "n2,n3"]));

@@ -72,7 +72,13 @@ impl Builder {
         Self { inner: self.inner.tls(ca, cert, key), ..self }
     }
 
-    /// Allows a listener beyond loopback without a token or TLS. Any host that reaches it can then act as a member.
+    /// Allows unencrypted traffic beyond loopback, for example inside a service mesh that encrypts it. By default such
+    /// an address needs TLS.
+    pub fn insecure_plaintext(self, insecure_plaintext: bool) -> Self {
+        Self { inner: self.inner.insecure_plaintext(insecure_plaintext), ..self }
+    }
+
+    /// Allows a plaintext listener beyond loopback without a token. Any host that reaches it can then act as a member.
     pub fn insecure_peers(self, insecure_peers: bool) -> Self {
         Self { inner: self.inner.insecure_peers(insecure_peers), ..self }
     }

@@ -1,7 +1,7 @@
 //! Validates the settings of a host and starts it.
 
 use crate::app::{AppMachine, AppRegistry};
-use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
+use crate::config::{ConfigError, LoopbackOnly, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{Settings, home_options};
@@ -29,6 +29,10 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 const MEMBERS: &str = "initial_members";
+const LOOPBACK_ONLY: LoopbackOnly = LoopbackOnly {
+    remedy: "call `Builder::tls`, which needs the Cargo feature `tls`. To allow plaintext, as a cluster that already \
+             runs without TLS requires, call `insecure_plaintext(true)`",
+};
 
 /// Configures and starts a [`Host`].
 #[derive(Clone, Debug)]
@@ -42,6 +46,7 @@ pub struct Builder {
     token: Option<Token>,
     tls: TlsTable,
     insecure_peers: bool,
+    insecure_plaintext: bool,
     timing: Option<Timing>,
     snapshot_entries: Option<u64>,
     compare_interval: Option<Duration>,
@@ -62,6 +67,7 @@ impl Builder {
             token: None,
             tls: TlsTable::default(),
             insecure_peers: false,
+            insecure_plaintext: false,
             timing: None,
             snapshot_entries: None,
             compare_interval: None,
@@ -138,7 +144,13 @@ impl Builder {
         Self { tls: TlsTable { ca, cert, key, ..TlsTable::default() }, ..self }
     }
 
-    /// Allows a listener beyond loopback without a token or TLS. Any host that reaches it can then
+    /// Allows unencrypted traffic beyond loopback, for example inside a service mesh that encrypts it. By default such
+    /// an address needs TLS.
+    pub fn insecure_plaintext(self, insecure_plaintext: bool) -> Self {
+        Self { insecure_plaintext, ..self }
+    }
+
+    /// Allows a plaintext listener beyond loopback without a token. Any host that reaches it can then
     /// act as a member.
     pub fn insecure_peers(self, insecure_peers: bool) -> Self {
         Self { insecure_peers, ..self }
@@ -240,6 +252,10 @@ impl Builder {
         }
         self.check_members()?;
         let security = Security::of(&self.tls)?.map(Arc::new);
+        if security.is_none() && !self.insecure_plaintext {
+            LOOPBACK_ONLY.check("listener", &address.to_string())?;
+            LOOPBACK_ONLY.check_peers(&self.name, &self.members)?;
+        }
         self.check_access(address, security.is_some())?;
         let given = |get: fn(Timing) -> u64| self.timing.map(get);
         let (min, max) = (given(|it| it.election_min_ms), given(|it| it.election_max_ms));
@@ -343,6 +359,24 @@ mod tests {
         }
         let padded = new().initial_members([(" n1", "a:1 ")]).bootstrap(true);
         assert_eq!(padded.validate(address).expect("valid").bootstrap, ["n1"]);
+    }
+
+    #[test]
+    fn plaintext_beyond_loopback_must_be_allowed() {
+        let token = Token::parse(&"x".repeat(32)).expect("long enough");
+        let builder = Builder::new("n1", "data").peer_token(token).insecure_peers(true);
+        for (listener, peer, key) in [
+            ("0.0.0.0:7700", "127.0.0.1:7701", "listener"),
+            ("127.0.0.1:7700", "10.0.0.2:7700", MEMBERS),
+            ("127.0.0.1:7700", "n2.example:7700", MEMBERS),
+        ] {
+            let listener = listener.parse().expect("an address");
+            let builder = builder.clone().initial_members([("n2", peer)]);
+            let error = builder.clone().validate(listener).expect_err(key);
+            assert_eq!(error.key, key);
+            assert!(error.problem.contains("insecure_plaintext(true)"), "{error}");
+            builder.insecure_plaintext(true).validate(listener).expect("allowed");
+        }
     }
 
     #[test]

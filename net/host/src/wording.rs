@@ -90,7 +90,8 @@ impl FrontEnd {
         match (advice, self) {
             (Advice::AwaitJoin, Self::Executable | Self::Broker) => format!(
                 "this node is empty and is waiting to join a cluster ({join}); if it had data before, stop it and put \
-                 its directory back; to form a new cluster, start every member with cluster_state = \"new\""
+                 its directory back; to form a new cluster, stop every member, run `holdfast init` for each, and start \
+                 them again"
             ),
             (Advice::AwaitJoin, _) => format!(
                 "this member is empty and is waiting for the leader to add it ({join}, or {replace} if it has lost its \
@@ -114,10 +115,10 @@ impl FrontEnd {
                 `HashMap`. Fix the cause. Then remove the members whose state is wrong, which ends the dispute, or recover \
                 the cluster from the member whose state you want to keep".into(),
             (Advice::EnableTlsHere, Self::Executable | Self::Broker) => "give this one a [tls] table as well, or set tls.plaintext = \
-                \"accept\" there until it has one".into(),
+                \"accept\" and insecure_plaintext there until it has one".into(),
             (Advice::EnableTlsHere, _) => "give this one `Builder::tls` as well".into(),
             (Advice::EnableTlsThere, Self::Executable | Self::Broker) => "configure [tls] on that node, or set tls.plaintext = \
-                \"accept\" here until then".into(),
+                \"accept\" and insecure_plaintext here until then".into(),
             (Advice::EnableTlsThere, _) => "use `Builder::tls` on that node".into(),
         }
     }

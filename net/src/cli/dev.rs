@@ -1,6 +1,7 @@
 //! `holdfast dev`: a local cluster of real processes on loopback.
 
 use super::client;
+use super::users::DAY_S;
 use super::{Failure, ask, dev_dir, print_line};
 use crate::tls::authority::Authority;
 use bytes::Bytes;
@@ -211,7 +212,8 @@ fn directory(dir: &Path) -> Result<PathBuf, Failure> {
 /// Opens the cluster's certificate authority, and makes this process trust it.
 fn authority(dir: &Path) -> Result<Authority, Failure> {
     let failed = |e: String| Failure::environment(format!("--tls: {e}"));
-    let authority = Authority::open(&dir.join("tls")).map_err(|e| failed(e.to_string()))?;
+    let authority =
+        Authority::open(&dir.join("tls"), "Holdfast dev").map_err(|e| failed(e.to_string()))?;
     let files = Files { ca: Some(authority.file()), ..Files::default() };
     super::tls::trust(Tls::new(files).map_err(|e| failed(e.to_string()))?);
     Ok(authority)
@@ -220,7 +222,8 @@ fn authority(dir: &Path) -> Result<Authority, Failure> {
 /// Issues a node's certificate, and returns its TLS settings.
 fn tables(authority: &Authority, settings: &Settings) -> Result<Tables, Failure> {
     let name = settings.name.as_deref().unwrap_or_default();
-    let issued = authority.issue(name);
+    // Some clients reject a longer validity, and every start renews the certificate.
+    let issued = authority.issue(name, &[], 365 * DAY_S);
     let (cert, key) = issued.map_err(|e| Failure::environment(format!("--tls: {e}")))?;
     let mut tables = Tables::default();
     tables.tls.cert = Some(cert);

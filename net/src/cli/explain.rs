@@ -293,7 +293,7 @@ fn as_text(dir: &Path, live: bool, explained: &Explained) -> String {
     match &explained.end {
         End::Refused { why, .. } => lines.push(format!("a start would REFUSE: {}", with_commands(why))),
         End::Waits => lines.push(
-            "a start would wait: the member belongs to no cluster yet. With cluster_state = \"new\" it forms one \
+            "a start would wait: the member belongs to no cluster yet. After `holdfast init` it forms one \
              with its initial_members, else it waits for one that lists it"
                 .to_owned(),
         ),

@@ -3,6 +3,7 @@
 mod ask;
 mod bench;
 mod broker;
+mod cert;
 mod check;
 mod client;
 mod cluster;
@@ -20,6 +21,7 @@ mod explain;
 mod failover;
 mod health;
 mod image;
+mod init;
 mod input;
 mod link;
 mod listen;
@@ -94,6 +96,18 @@ enum Command {
     /// Check the configuration of a node
     #[command(subcommand)]
     Config(Box<config::ConfigCommand>),
+    /// Prepare a node's data directory for a new cluster
+    ///
+    /// Run it once on every initial member, as the node's user and before the node starts. It marks the
+    /// directory, and the node removes the mark when it has bootstrapped. A node that later loses its
+    /// directory therefore waits, instead of creating a second cluster.
+    ///
+    /// Exits with 1 if the directory is in use or has belonged to a cluster.
+    #[command(verbatim_doc_comment)]
+    Init(init::InitArgs),
+    /// Create TLS certificates for the members
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
     /// Show each member's role, log indexes, build and problems
     ///
     /// The table covers the metadata group. It is followed by the members that block new features, and by
@@ -331,6 +345,8 @@ impl Command {
         match self {
             Self::Dev(_) | Self::Serve(_) | Self::Completion(_) | Self::Man(_) => false,
             Self::Config(command) => command.json(),
+            Self::Init(args) => args.json,
+            Self::Cert(command) => command.json(),
             Self::Verify(args) => args.json,
             Self::Restore(args) => args.json,
             Self::Import(args) => args.json,
@@ -517,6 +533,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Dev(args) => dev::run(args).boxed_local(),
         Command::Serve(args) => return serve::run(*args).await,
         Command::Config(command) => return config::run(&command),
+        Command::Init(args) => return init::run(args),
+        Command::Cert(command) => return cert::run(&command),
         Command::Status { client, .. } => show::status(client).boxed_local(),
         Command::Health { args, .. } => health::run(args).boxed_local(),
         Command::Cluster(command) => cluster::cluster(command).boxed_local(),

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 
 /// The sections of `holdfast --help`.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Server", &["dev", "serve", "config"]),
+    ("Server", &["dev", "serve", "config", "init", "cert"]),
     ("Data", &["kv", "lock", "stream", "topic", "schema", "link", "remote"]),
     ("Cluster", &["status", "health", "cluster", "node", "partition", "broker"]),
     ("Access", &["login", "whoami", "logout", "user", "role", "token"]),

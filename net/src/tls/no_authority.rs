@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 pub(crate) enum Authority {}
 
 impl Authority {
-    pub(crate) fn open(_dir: &Path) -> io::Result<Self> {
+    pub(crate) fn open(_dir: &Path, _name: &str) -> io::Result<Self> {
         Err(io::Error::other(
-            "this binary was built without the `dev-tls` feature; omit the flag, or use a full build",
+            "this binary was built without the `dev-tls` feature; use a full build to create certificates",
         ))
     }
 
@@ -16,7 +16,12 @@ impl Authority {
         match *self {}
     }
 
-    pub(crate) fn issue(&self, _name: &str) -> io::Result<(PathBuf, PathBuf)> {
+    pub(crate) fn issue(
+        &self,
+        _name: &str,
+        _hosts: &[&str],
+        _seconds: u64,
+    ) -> io::Result<(PathBuf, PathBuf)> {
         match *self {}
     }
 }

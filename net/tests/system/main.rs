@@ -5,6 +5,7 @@ mod backup;
 mod bad_input;
 mod binary;
 mod broker;
+mod cert;
 mod certificates;
 mod changes;
 mod client_tools;

@@ -100,7 +100,9 @@ fn a_node_waits_for_its_own_name() {
     // An invalid name causes no DNS query.
     let name = "n".repeat(64);
     let members = format!("n1={name}:7700");
-    let mut node = Process::start(serve_among("n1", &members, port, &dir.path().join("n1"), &[]));
+    let flags = ["--insecure-plaintext"];
+    let mut node =
+        Process::start(serve_among("n1", &members, port, &dir.path().join("n1"), &flags));
     let line = node.wait_for_line("whom it waits for", |line| line.contains(&name));
     for word in ["peer_addr", "0.0.0.0:7700", "Trying again"] {
         assert!(line.contains(word), "{word}: {line}");

@@ -218,7 +218,9 @@ async fn a_schema_is_compiled_again_only_after_a_change() {
 async fn invalid_settings_are_rejected_with_their_cause() {
     let directory = tempfile::tempdir().expect("a directory");
     for (builder, cause) in [
-        (single(&directory).peer_addr("0.0.0.0:0"), "not a loopback address"),
+        (single(&directory).http_addr("0.0.0.0:0"), "insecure_plaintext"),
+        (single(&directory).peer_addr("0.0.0.0:0").peer_token(&"7".repeat(32)), "unencrypted"),
+        (single(&directory).peer_addr("0.0.0.0:0").insecure_plaintext(true), "could vote"),
         (single(&directory).peer_token("short"), "32"),
         (single(&directory).initial_members([("n2", "127.0.0.1:0")]), "own name"),
         (single(&directory).initial_members([("", ""); 0]), "list every member"),

@@ -61,6 +61,9 @@ impl Builder {
 
     /// Whether an empty directory creates a cluster with the other initial members. By default it waits for
     /// `holdfast cluster join`. A directory that belongs to a cluster ignores this.
+    ///
+    /// Set it only for the first start of a new cluster, or run `holdfast init` on the directory instead. Otherwise a node
+    /// that loses its directory can create a second cluster.
     pub fn bootstrap(mut self, bootstrap: bool) -> Self {
         let state = if bootstrap { ClusterState::New } else { ClusterState::Existing };
         self.file.settings.cluster_state = Some(state);
@@ -79,8 +82,8 @@ impl Builder {
         self
     }
 
-    /// A secret that peers must prove to know, such as the output of `openssl rand -hex 32`. A peer address beyond
-    /// loopback needs this or TLS.
+    /// A secret that peers must prove to know, such as the output of `openssl rand -hex 32`. It does not encrypt their
+    /// traffic. A peer address beyond loopback needs it unless the peers use TLS.
     pub fn peer_token(self, token: &str) -> Self {
         Self { token: Some(Token::parse(token).map_err(invalid)), ..self }
     }
@@ -94,6 +97,13 @@ impl Builder {
     ) -> Self {
         let tls = &mut self.file.tables.tls;
         (tls.ca, tls.cert, tls.key) = (Some(ca.into()), Some(cert.into()), Some(key.into()));
+        self
+    }
+
+    /// Allows unencrypted traffic beyond loopback, for example inside a service mesh that encrypts it. By default such
+    /// an address needs TLS.
+    pub fn insecure_plaintext(mut self, insecure_plaintext: bool) -> Self {
+        self.file.settings.insecure_plaintext = Some(insecure_plaintext);
         self
     }
 

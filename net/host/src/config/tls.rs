@@ -77,7 +77,7 @@ pub struct TlsTable {
     )]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<Ports>,
-    /// Plaintext on TLS ports: `accept` only while migrating a cluster to TLS [default: refuse]
+    /// Plaintext on TLS ports: `accept` only while migrating a cluster to TLS, with insecure_plaintext [default: refuse]
     #[cfg_attr(
         feature = "clap",
         arg(

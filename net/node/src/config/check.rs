@@ -5,7 +5,7 @@ use super::limits::{at_least, scrub_mib_per_s, segment_bytes};
 use super::tables::{ReadyTable, Tables};
 use super::{
     ClusterState, Config, ConfigError, File, MemberEntry, Note, Settings, Timing, check_name,
-    level, path, wrong,
+    encryption, level, path, wrong,
 };
 use crate::text::read_text;
 use crate::traces;
@@ -59,6 +59,14 @@ impl Settings {
     /// The first [`ConfigError`].
     #[doc(hidden)]
     pub fn check_with(self, tables: Tables) -> Result<Checked, ConfigError> {
+        let checked = self.assemble(tables)?;
+        let security = checked.security.as_deref();
+        encryption::check(&checked.config, security, &checked.http, &checked.peer)?;
+        checked.finished()
+    }
+
+    /// Checks each setting, and fills in the defaults.
+    pub(super) fn assemble(self, tables: Tables) -> Result<Checked, ConfigError> {
         let security = Security::of(&tables.tls)?;
         let (traces, remotes) = (traces::check(&tables.traces)?, tables.remotes.checked()?);
         let tables = Tables { traces, remotes, ..tables };
@@ -74,14 +82,9 @@ impl Settings {
         let (addresses, mut notes) = check_members(&mut members)?;
         let newest_type = tables.upgrade.newest_type(&mut notes)?;
         let state = self.cluster_state.unwrap_or_default();
-        let is_listed = members.is_empty() || members.iter().any(|member| member.name == name);
         // A joining node need not be listed. It dials the members and advertises its own address.
-        if !is_listed && (state == ClusterState::New || self.peer_addr.is_none()) {
-            let remedy = "add it, or correct `name`; a node that is to join a cluster gives peer_addr instead";
-            return Err(wrong(
-                MEMBERS,
-                format!("does not list this node's own name {name}; {remedy}"),
-            ));
+        if state == ClusterState::New || self.peer_addr.is_none() {
+            check_listed(&name, &members)?;
         }
         let data_dir = absolute_data_dir(&data_dir, &mut notes)?;
         let (own, others): (Vec<_>, Vec<_>) = addresses.into_iter().partition(|(n, _)| *n == name);
@@ -116,6 +119,7 @@ impl Settings {
             members,
             cluster_state: state,
             token,
+            insecure_plaintext: self.insecure_plaintext.unwrap_or(false),
             timing,
             snapshot_entries,
             kept_entries,
@@ -127,8 +131,17 @@ impl Settings {
             log,
         };
         let security = security.map(|tls| with_names(tls, &config, own.as_ref(), &peer));
-        Checked { config, given, tables, security, http, peer, newest_type, lag, notes }.finished()
+        Ok(Checked { config, given, tables, security, http, peer, newest_type, lag, notes })
     }
+}
+
+fn check_listed(name: &str, members: &[MemberEntry]) -> Result<(), ConfigError> {
+    if members.is_empty() || members.iter().any(|member| member.name == name) {
+        return Ok(());
+    }
+    let remedy =
+        "add it, or correct `name`; a node that is to join a cluster gives peer_addr instead";
+    Err(wrong(MEMBERS, format!("does not list this node's own name {name}; {remedy}")))
 }
 
 /// Tells `security` the names under which others connect. `listed` is this node's entry in `initial_members`.
@@ -150,7 +163,7 @@ fn with_names(
 
 impl Checked {
     /// Runs the checks that need the complete configuration.
-    fn finished(mut self) -> Result<Self, ConfigError> {
+    pub(super) fn finished(mut self) -> Result<Self, ConfigError> {
         self.peer.literal().map_or(Ok(()), |addr| self.check_token(&addr))?;
         let warnings = self.security.iter().flat_map(|security| security.warnings());
         self.notes.extend(warnings.map(Note::warning));
@@ -188,6 +201,7 @@ impl Checked {
             cluster_state: Some(config.cluster_state),
             peer_token_file: self.given.peer_token_file.clone(),
             insecure_peers: Some(self.given.insecure_peers.unwrap_or(false)),
+            insecure_plaintext: Some(config.insecure_plaintext),
             heartbeat_ms: Some(timing.heartbeat_ms),
             election_min_ms: Some(timing.election_min_ms),
             election_max_ms: Some(timing.election_max_ms),

@@ -9,6 +9,7 @@ mod check;
 mod disk;
 #[doc(hidden)]
 pub mod duration;
+pub(crate) mod encryption;
 #[doc(hidden)]
 pub mod environment;
 mod file;
@@ -135,6 +136,8 @@ pub struct Config {
     pub cluster_state: ClusterState,
     /// The peers' token.
     pub token: Option<Token>,
+    /// Whether traffic beyond loopback may be unencrypted.
+    pub insecure_plaintext: bool,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// Entries between snapshots.

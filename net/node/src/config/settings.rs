@@ -1,7 +1,7 @@
 //! The keys of the configuration.
 
 use super::file::File;
-use super::{ClusterState, Config, ConfigError, LogFormat, MemberEntry, duration};
+use super::{ClusterState, Config, ConfigError, LogFormat, MemberEntry, Tables, duration};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -33,8 +33,8 @@ pub struct Settings {
         arg(long, env = "HOLDFAST_INITIAL_MEMBERS", value_delimiter = ',')
     )]
     pub initial_members: Option<Vec<MemberEntry>>,
-    /// `new` lets an empty node bootstrap a cluster; remove it afterwards. `existing` makes the node wait for one
-    /// [default: existing]
+    /// `new` lets an empty node bootstrap a cluster at every start, so it is only for scripts; use `holdfast init`
+    /// otherwise. `existing` makes the node wait for a cluster [default: existing]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_CLUSTER_STATE", ignore_case = true))]
     pub cluster_state: Option<ClusterState>,
     /// File with the token that all peers share, at least 32 characters. Required unless peers use loopback or TLS.
@@ -44,6 +44,9 @@ pub struct Settings {
     /// Allow a peer listener off loopback without a token [default: false]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_INSECURE_PEERS", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = clap::builder::BoolishValueParser::new()))]
     pub insecure_peers: Option<bool>,
+    /// Allow unencrypted traffic beyond loopback on both ports, for example inside a service mesh [default: false]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_INSECURE_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = clap::builder::BoolishValueParser::new()))]
+    pub insecure_plaintext: Option<bool>,
     /// Heartbeat interval; a bare number is milliseconds [default: 50ms]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HEARTBEAT_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
@@ -105,8 +108,8 @@ macro_rules! keys {
 }
 
 keys!(name data_dir http_addr http_advertise peer_addr initial_members cluster_state peer_token_file
-    insecure_peers heartbeat_ms election_min_ms election_max_ms snapshot_entries kept_entries
-    segment_bytes scrub_mib_per_s write_timeout_ms http_connections log_format log);
+    insecure_peers insecure_plaintext heartbeat_ms election_min_ms election_max_ms snapshot_entries
+    kept_entries segment_bytes scrub_mib_per_s write_timeout_ms http_connections log_format log);
 
 impl Settings {
     /// Reads a file; its tables are left out.
@@ -117,11 +120,12 @@ impl Settings {
         File::read(path).map(|file| file.settings)
     }
 
-    /// Checks all settings, and resolves the listeners' host names.
+    /// Checks all settings, and resolves the listeners' host names. Whether an address needs TLS is checked when the node
+    /// starts, because its builder takes the certificates.
     ///
     /// # Errors
     /// The first [`ConfigError`].
     pub fn validate(self) -> Result<Config, ConfigError> {
-        self.check()?.look_up()
+        self.assemble(Tables::default())?.finished()?.look_up()
     }
 }

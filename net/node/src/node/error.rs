@@ -1,5 +1,6 @@
 //! Why a node fails to start or stops.
 
+use crate::config::Config;
 use holdfast_consensus::fault::{HasRemedy, LogFault, Problem, Remedy, StopReason};
 use holdfast_fsm::StartError;
 use holdfast_fsm::startup::Refusal;
@@ -52,6 +53,12 @@ pub enum NodeError {
     /// A thread of the node panicked.
     #[error("a thread of the node panicked; the log has the message")]
     Panicked,
+}
+
+impl NodeError {
+    pub(crate) fn disk(config: &Config, error: io::Error) -> Self {
+        Self::Disk { dir: config.data_dir.display().to_string(), error }
+    }
 }
 
 impl HasRemedy for NodeError {

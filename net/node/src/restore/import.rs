@@ -19,7 +19,8 @@ use holdfast_fsm::backup::{BackupError, Contents, Verifier};
 use holdfast_host::restore::files::{is_data_dir, raft_state};
 use holdfast_log::disk::tree::{exists, remove_tree};
 use holdfast_log::layout::{
-    self, ACCESS, EXPECTED_MEMBERS, FORMER_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED, Role,
+    self, ACCESS, BOOTSTRAP, EXPECTED_MEMBERS, FORMER_MEMBERS, IDENTITY, IMPORT, LOCK, RESTORED,
+    Role,
 };
 use holdfast_log::{Disk, IdentityState, RealDisk, inspect};
 use holdfast_partitions::plane::DATA_DIRS;
@@ -179,7 +180,7 @@ impl Occupant {
 
     fn of(disk: &RealDisk) -> io::Result<Self> {
         let mut state = raft_state(disk)?;
-        state.retain(|name| *name != ACCESS);
+        state.retain(|name| ![ACCESS, BOOTSTRAP].contains(name));
         let is_imported =
             state.iter().all(|name| *name == IMPORT || layout::has(name, Role::Restored));
         // An unreadable identity may be that of a member.

@@ -7,6 +7,7 @@ mod expected;
 pub(crate) mod former;
 mod import;
 mod inventory;
+pub(crate) mod init;
 pub mod offline;
 pub mod recover;
 mod space;
@@ -17,6 +18,7 @@ pub use comparison::{Comparison, Replaced, ReturningAccess, compare};
 pub(crate) use expected::Expected;
 pub use import::{import, import_named};
 pub use inventory::{Item, Named};
+pub use init::init;
 pub use undo::undo;
 
 use holdfast_consensus::fault::{HasRemedy, Problem, Remedy};

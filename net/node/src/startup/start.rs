@@ -5,7 +5,7 @@ use crate::node::history::History;
 use crate::node::store::{diverged, prepare_store, report_corruption, report_plan};
 use crate::node::worker::Worker;
 use crate::node::{Node, NodeError};
-use crate::restore::Expected;
+use crate::restore::{Expected, init};
 use holdfast_consensus::bootstrap::AwaitedRestore;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::traits::{LogStore, StateMachine};
@@ -106,6 +106,7 @@ async fn run_replica(
     {
         return Ok(());
     }
+    init::remove_mark(&startup.disk).map_err(|error| NodeError::disk(&node.config, error))?;
     let seed = clock::random_u64().map_err(NodeError::Random)?;
     let config = |identity: &Identity| {
         let mut replica = node.host.settings.replica(identity.member);

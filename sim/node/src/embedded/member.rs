@@ -63,6 +63,7 @@ pub(super) async fn run<A: Replicated<Command: Command, Reply = usize> + borrow:
         .timing(ms(setup.timing.heartbeat_ms), ms(setup.timing.election_min_ms))
         .snapshot_entries(setup.snapshot_entries)
         .compare_states(shared.divergence.interval())
+        .insecure_plaintext(true)
         .peer_token(&"a".repeat(32));
     builder = match shared.is_restored.get() {
         true => builder.restore_from("backup"),

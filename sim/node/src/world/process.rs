@@ -59,6 +59,8 @@ impl World {
                 .peer_token
                 .get()
                 .map(|digit| Token::parse(&digit.to_string().repeat(32)).expect("it is valid")),
+            // TLS is not simulated.
+            insecure_plaintext: true,
             timing: setup.timing,
             snapshot_entries: setup.snapshot_entries,
             kept_entries: setup.kept_entries,

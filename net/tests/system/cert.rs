@@ -1,0 +1,140 @@
+//! `holdfast cert create`, and the TLS that addresses beyond loopback require.
+
+use crate::common::{Cluster, binary, command, done, eventually, holdfast, stderr, stdout, text};
+use crate::released::Release::R299a92fb;
+use crate::tls::{Authority, at, write};
+use holdfast_net::config::{MemberEntry, Settings};
+use holdfast_net::node::Node;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Output};
+
+fn create(dir: &Path, members: &[&str]) -> Output {
+    holdfast(&[&["cert", "create", "--dir", text(dir)], members].concat())
+}
+
+fn with_certificate(dir: &Path, name: &str) -> Command {
+    let mut command = binary();
+    command.env("HOLDFAST_TLS_CA", dir.join("ca.crt"));
+    command.env("HOLDFAST_TLS_CERT", dir.join(format!("{name}.crt")));
+    command.env("HOLDFAST_TLS_KEY", dir.join(format!("{name}.key")));
+    command
+}
+
+/// Checks the configuration of n1 with both listeners on `host`.
+fn check(dir: &Path, host: &str, more: &[&str]) -> Output {
+    let mut command = with_certificate(dir, "n1");
+    command.args(["config", "check", "--name", "n1", "--data-dir", "/data", "--insecure-peers"]);
+    command.arg(format!("--http-addr={host}:7600"));
+    command.arg(format!("--initial-members=n1={host}:7700"));
+    command.args(more).output().expect("it runs")
+}
+
+#[test]
+fn members_from_separate_runs_form_a_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let tls = dir.path().join("tls");
+    done(&create(&tls, &["n1=127.0.0.1:7700,n2=127.0.0.1"]));
+    done(&create(&tls, &["n3=127.0.0.1"]));
+    for key in ["ca.key", "n1.key", "n3.key"] {
+        let mode = fs::metadata(tls.join(key)).expect("a key").permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{key}");
+    }
+    let mut trio = Cluster::over(dir.path());
+    for node in 0..3 {
+        done(&holdfast(&["init", "--data-dir", text(&trio.data(node))]));
+        trio.start(node, with_certificate(&tls, &Cluster::name(node)), &[]);
+    }
+    let endpoint = format!("https://127.0.0.1:{}", trio.port);
+    let health = ["health", "--endpoint", &endpoint, "--ca", &at(&tls, "ca.crt")];
+    eventually("the cluster is healthy", || holdfast(&health).status.success().then_some(()));
+}
+
+#[test]
+fn a_certificate_is_valid_for_all_hosts_of_its_member() {
+    let dir = tempfile::tempdir().expect("a directory");
+    done(&create(dir.path(), &["n1=10.0.0.1", "n1=fd00::1", "n1=*.pods.example", "n2=10.0.0.2"]));
+    for host in ["10.0.0.1", "[fd00::1]", "first.pods.example", "localhost"] {
+        let report = done(&check(dir.path(), host, &[]));
+        assert!(!report.contains("warning"), "{report}");
+    }
+    assert!(stdout(&check(dir.path(), "10.0.0.2", &[])).contains("lacks 10.0.0.2"));
+}
+
+#[test]
+fn partial_tls_beyond_loopback_needs_the_setting() {
+    let dir = tempfile::tempdir().expect("a directory");
+    done(&create(dir.path(), &["n1=10.0.0.1"]));
+    for (flag, key) in [
+        ("--tls-ports=peers", "http_addr"),
+        ("--tls-ports=http", "peer_addr"),
+        ("--tls-plaintext=accept", "http_addr"),
+    ] {
+        let error = stderr(&check(dir.path(), "10.0.0.1", &[flag]));
+        assert!(error.contains(key) && error.contains("insecure_plaintext"), "{error}");
+        done(&check(dir.path(), "10.0.0.1", &[flag, "--insecure-plaintext"]));
+        done(&check(dir.path(), "127.0.0.1", &[flag]));
+    }
+}
+
+#[test]
+fn an_existing_authority_is_never_replaced() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    done(&create(dir, &["n1=10.0.0.1"]));
+    let files = || {
+        let paths = fs::read_dir(dir).expect("a directory").map(|it| it.expect("a file").path());
+        let mut files = Vec::from_iter(paths.map(|it| (fs::read(&it).expect("a file"), it)));
+        files.sort();
+        files
+    };
+    let rejects = |member: &str, why: &str| {
+        let before = files();
+        let output = create(dir, &[member]);
+        assert!(!output.status.success() && stderr(&output).contains(why), "{}", stderr(&output));
+        assert_eq!(files(), before);
+    };
+    rejects("ca=10.0.0.1", "replace the CA");
+    rejects("../n1=10.0.0.1", "not a valid node name");
+    rejects("n1", "NAME=HOST");
+    rejects("n1=https://10.0.0.1", "no host name");
+    rejects("n1=0.0.0.0", "cannot connect");
+    rejects("--ttl=9999d", "3650d");
+    write(&dir.join("ca.crt"), &Authority::new().pem);
+    rejects("n1=10.0.0.1", "another tool");
+    fs::remove_file(dir.join("ca.key")).expect("removed");
+    rejects("n1=10.0.0.1", "ca.key is not");
+}
+
+#[tokio::test]
+async fn an_embedded_node_needs_tls_beyond_loopback() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let peers = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let peer = peers.local_addr().expect("bound").to_string();
+    let settings = Settings {
+        name: Some("n1".to_owned()),
+        data_dir: Some(dir.path().join("n1")),
+        http_addr: Some("0.0.0.0:7600".to_owned()),
+        initial_members: Some(vec![MemberEntry { name: "n1".to_owned(), peer, http: None }]),
+        ..Settings::default()
+    };
+    let started = Node::builder(settings.validate().expect("valid")).start(peers);
+    let error = started.err().expect("it is rejected").to_string();
+    assert!(error.contains("insecure_plaintext"), "{error}");
+}
+
+/// The changelog's upgrade step, which must also work before the upgrade and after a rollback.
+#[test]
+fn both_releases_accept_a_plaintext_cluster_with_the_variable() {
+    let Some(released) = R299a92fb.program() else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let token = dir.path().join("token");
+    write(&token, &"7".repeat(32));
+    for mut program in [command(&released), binary()] {
+        program.args(["config", "check", "--name", "n1", "--data-dir", "/data"]);
+        program.args(["--http-addr", "10.0.0.1:7600", "--peer-token-file", text(&token)]);
+        program.args(["--initial-members", "n1=10.0.0.1:7700,n2=10.0.0.2:7700"]);
+        done(&program.env("HOLDFAST_INSECURE_PLAINTEXT", "true").output().expect("it runs"));
+    }
+}
