@@ -1,7 +1,10 @@
 """Tests of the chart. `render --check` runs them."""
 
+import base64
+import contextlib
 import json
 import os
+import ssl
 import subprocess
 import tempfile
 import threading
@@ -175,6 +178,75 @@ class Setup(unittest.TestCase):
         self.assertEqual(objects["ConfigMap/holdfast-bootstrap"]["data"]["cluster_state"], "existing")
 
 
+def handshake(secret: dict[str, str], host: str) -> None:
+    """Runs mutual TLS between two holders of the secret. Raises an error unless it is valid for the host."""
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    with tempfile.TemporaryDirectory() as directory:
+        for name, text in secret.items():
+            Path(directory, name).write_bytes(base64.b64decode(text))
+        for context in [server, client]:
+            context.verify_mode = ssl.CERT_REQUIRED
+            context.load_verify_locations(Path(directory, "ca.crt"))
+            context.load_cert_chain(Path(directory, "tls.crt"), Path(directory, "tls.key"))
+    requests = ssl.MemoryBIO()
+    responses = ssl.MemoryBIO()
+    ends = [
+        client.wrap_bio(responses, requests, server_hostname=host),
+        server.wrap_bio(requests, responses, server_side=True),
+    ]
+    for end in ends:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+    for end in ends:
+        end.do_handshake()
+
+
+class Tls(unittest.TestCase):
+    PLAINTEXT = {"insecurePlaintext": True}
+    MIGRATING = {"insecurePlaintext": True, "env": {"HOLDFAST_TLS_PLAINTEXT": "accept"}}
+
+    def test_pods_and_jobs_use_generated_certificates_by_default(self) -> None:
+        objects = install([])
+        env = variables(pod(objects))
+        self.assertIn("HOLDFAST_TLS_CERT", env)
+        self.assertNotIn("HOLDFAST_INSECURE_PLAINTEXT", env)
+        self.assertIn("holdfast-tls", [it.get("secret", {}).get("secretName") for it in pod(objects)["volumes"]])
+        endpoint = variables(pod(objects, "Job/holdfast-setup"))["HOLDFAST_ENDPOINT"]
+        self.assertEqual(endpoint, "https://holdfast-http.default.svc:7600")
+        secret = objects["Secret/holdfast-tls"]["data"]
+        for host in ["holdfast-6.holdfast.default.svc", "holdfast-http.default.svc", "holdfast-http", "127.0.0.1"]:
+            handshake(secret, host)
+        with self.assertRaises(ssl.SSLCertVerificationError):
+            handshake(secret, "holdfast-http.other.svc")
+
+    def test_certificates_are_generated_only_if_they_are_missing_and_wanted(self) -> None:
+        existing = [named("Secret", "holdfast-tls")]
+        for objects in [install(existing), upgrade(existing), install([], tlsSecret="own"), install([], setup=False)]:
+            self.assertNotIn("Secret/holdfast-tls", objects)
+            self.assertIn("HOLDFAST_TLS_CERT", variables(pod(objects)))
+
+    def test_one_value_turns_tls_off(self) -> None:
+        objects = install([], **self.PLAINTEXT)
+        self.assertEqual(variables(pod(objects))["HOLDFAST_INSECURE_PLAINTEXT"], "true")
+        self.assertNotRegex(str(objects), "holdfast-tls|https|HTTPS")
+
+    def test_a_rollout_never_separates_new_pods_from_running_ones(self) -> None:
+        plaintext = stateful_set(render(**self.PLAINTEXT))
+        with self.assertRaisesRegex(Rejected, "set insecurePlaintext=true"):
+            upgrade([plaintext])
+        self.assertEqual(stateful_set(upgrade([plaintext], **self.PLAINTEXT)), plaintext)
+        migrating = upgrade([plaintext], **self.MIGRATING)
+        self.assertRegex(variables(pod(migrating))["HOLDFAST_HTTP_ADVERTISE"], "^http:")
+        secret = migrating["Secret/holdfast-tls"]
+        encrypted = stateful_set(upgrade([stateful_set(migrating), secret]))
+        self.assertEqual(encrypted, stateful_set(render()))
+        with self.assertRaisesRegex(Rejected, "require TLS"):
+            upgrade([encrypted, secret], **self.PLAINTEXT)
+        with self.assertRaisesRegex(Rejected, "set tlsSecret=own"):
+            upgrade([stateful_set(render(tlsSecret="own"))])
+
+
 class Stop(unittest.TestCase):
     def stop(self, seconds, can_stop):
         """Runs the preStop hook without its pauses, and returns the number of checks."""
@@ -219,8 +291,9 @@ class WithoutCluster(unittest.TestCase):
 
 
 class Start(unittest.TestCase):
-    def bootstraps(self, **env):
-        spec = pod(render(replicas=5))
+    def bootstraps(self, setup=True, **env):
+        spec = pod(render(replicas=5, setup=setup))
+        self.assertIn("BOOTSTRAP_DEADLINE", variables(spec))
         env["HOLDFAST_CLUSTER_STATE"] = "new"
         env["HOLDFAST_INITIAL_MEMBERS"] = variables(spec)["HOLDFAST_INITIAL_MEMBERS"]
         command = spec["containers"][0]["command"]
@@ -230,6 +303,7 @@ class Start(unittest.TestCase):
         self.assertTrue(self.bootstraps())
         self.assertTrue(self.bootstraps(BOOTSTRAP_DEADLINE="101"))
         self.assertFalse(self.bootstraps(BOOTSTRAP_DEADLINE="100"))
+        self.assertFalse(self.bootstraps(setup=False, BOOTSTRAP_DEADLINE="100"))
 
     def test_only_listed_pods_bootstrap(self):
         self.assertTrue(self.bootstraps(HOLDFAST_NAME="holdfast-2"))
@@ -348,8 +422,12 @@ class Values(unittest.TestCase):
             "env.HOLDFAST_CLUSTER_STATE=new",
             "env.HOLDFAST_DATA_DIR=/home/holdfast",
             "env.HOLDFAST_HTTP_ADDR=0.0.0.0:80",
+            "env.HOLDFAST_INSECURE_PLAINTEXT=true",
+            "env.HOLDFAST_TLS_PLAINTEXT=accept",
+            "env.HOLDFAST_TLS_PORTS=peers",
             "image.digest=abc",
             "image.tag=110",
+            "insecurePlaintext=no",
             "podSpec.containers={a}",
             "podSpec.volumes={a}",
             "replicaCount=5",

@@ -1,7 +1,11 @@
 # Generated from the chart by net/deploy/render. `helm install` needs none of these steps:
 #
 #   kubectl create secret generic holdfast-token --from-literal=token=$(openssl rand -hex 32)
-#   kubectl create configmap holdfast-bootstrap --from-literal=cluster_state=new
+#   holdfast cert create 'pods=*.holdfast.NAMESPACE.svc' pods=holdfast-http.NAMESPACE.svc
+#   kubectl create secret generic holdfast-tls --from-file=holdfast-tls/ca.crt \
+#     --from-file=tls.crt=holdfast-tls/pods.crt --from-file=tls.key=holdfast-tls/pods.key
+#   kubectl create configmap holdfast-bootstrap --from-literal=cluster_state=new \
+#     --from-literal=deadline=$(($(date +%s) + 3600))
 #   kubectl apply -f kubernetes.yaml
 #   kubectl rollout status statefulset/holdfast
 #   kubectl delete configmap holdfast-bootstrap
@@ -65,7 +69,7 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7600"
-        prometheus.io/scheme: http
+        prometheus.io/scheme: https
     spec:
       affinity:
         podAntiAffinity:
@@ -96,7 +100,40 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          args: [serve]
+          command:
+            - sh
+            - -c
+            - |
+              # Only a pod can create the first administrator, because that takes the secret in its data directory.
+              user() {
+                password=/etc/holdfast-$1/password name=$2
+                shift 2
+                holdfast user password "$name" <"$password" 2>/dev/null || holdfast user add "$name" "$@" <"$password"
+              }
+              # The setup job waits for the last step.
+              setup() {
+                users=$(holdfast user list) || return
+                case $users in
+                  # The cluster was set up before, and keeps its current rules and administrators.
+                  *chart-backup*) ;;
+                  *) holdfast cluster rules $SETUP_FLAGS && user admin "$ADMIN" --admin && holdfast user roles "$ADMIN" --admin ;;
+                esac &&
+                  holdfast role set chart-backup --grant read:export --grant read:cluster &&
+                  user backup chart-backup --role chart-backup
+              }
+              if [ "${SETUP_POD:-}" = "$HOLDFAST_NAME" ]; then
+                (export HOME=/nonexistent; until sleep 2 && setup; do :; done) &
+              fi
+              # Bootstrap ends even if Helm was interrupted before its last hook, or the operator has left the config map in place.
+              if [ -n "${BOOTSTRAP_DEADLINE:-}" ] && [ "$(date +%s)" -ge "$BOOTSTRAP_DEADLINE" ]; then
+                unset HOLDFAST_CLUSTER_STATE
+              fi
+              # A pod that is not listed joins later, and would fail to start with bootstrap enabled.
+              case $HOLDFAST_INITIAL_MEMBERS in
+                *"$HOLDFAST_NAME"*) ;;
+                *) unset HOLDFAST_CLUSTER_STATE ;;
+              esac
+              exec holdfast serve
           env:
             - name: NAMESPACE
               valueFrom:
@@ -108,27 +145,34 @@ spec:
             - name: HOLDFAST_CLUSTER_STATE
               valueFrom:
                 configMapKeyRef: {name: holdfast-bootstrap, key: cluster_state, optional: true}
+            - name: BOOTSTRAP_DEADLINE
+              valueFrom:
+                configMapKeyRef: {name: holdfast-bootstrap, key: deadline, optional: true}
             - {name: STOP_WAIT_SECONDS, value: "40"}
+            - {name: HOLDFAST_CA, value: "/etc/holdfast-tls/ca.crt"}
             - {name: HOLDFAST_DATA_DIR, value: "/data/holdfast"}
             - {name: HOLDFAST_HTTP_ADDR, value: "0.0.0.0:7600"}
-            - {name: HOLDFAST_HTTP_ADVERTISE, value: "http://$(HOLDFAST_NAME).holdfast.$(NAMESPACE).svc:7600"}
+            - {name: HOLDFAST_HTTP_ADVERTISE, value: "https://$(HOLDFAST_NAME).holdfast.$(NAMESPACE).svc:7600"}
             - {name: HOLDFAST_INITIAL_MEMBERS, value: "holdfast-0=holdfast-0.holdfast.$(NAMESPACE).svc:7700,holdfast-1=holdfast-1.holdfast.$(NAMESPACE).svc:7700,holdfast-2=holdfast-2.holdfast.$(NAMESPACE).svc:7700"}
             - {name: HOLDFAST_PEER_ADDR, value: "0.0.0.0:7700"}
             - {name: HOLDFAST_PEER_TOKEN_FILE, value: "/etc/holdfast/token"}
+            - {name: HOLDFAST_TLS_CA, value: "/etc/holdfast-tls/ca.crt"}
+            - {name: HOLDFAST_TLS_CERT, value: "/etc/holdfast-tls/tls.crt"}
+            - {name: HOLDFAST_TLS_KEY, value: "/etc/holdfast-tls/tls.key"}
             - {name: HOME, value: "/home/holdfast"}
           ports:
             - {name: http, containerPort: 7600}
             - {name: peers, containerPort: 7700}
           startupProbe:
-            httpGet: {path: /livez, port: http, scheme: HTTP}
+            httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 1
             failureThreshold: 60
             terminationGracePeriodSeconds: 30
           livenessProbe:
-            httpGet: {path: /livez, port: http, scheme: HTTP}
+            httpGet: {path: /livez, port: http, scheme: HTTPS}
             terminationGracePeriodSeconds: 30
           readinessProbe:
-            httpGet: {path: "/readyz?voter", port: http, scheme: HTTP}
+            httpGet: {path: "/readyz?voter", port: http, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
@@ -157,6 +201,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: home, mountPath: /home/holdfast}
             - {name: token, mountPath: /etc/holdfast, readOnly: true}
+            - {name: tls, mountPath: /etc/holdfast-tls, readOnly: true}
       volumes:
         # `holdfast login` saves its token here.
         - name: home
@@ -164,6 +209,7 @@ spec:
         # Only `helm install` creates this secret. Otherwise see "Install from rendered manifests" in the manual.
         - name: token
           secret: {secretName: holdfast-token}
+        - {name: tls, secret: {secretName: holdfast-tls, optional: false}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -16,13 +16,17 @@ env: {}
 # Members prefer separate machines unless you set affinity.podAntiAffinity, which does not apply to jobs.
 podSpec: {}
 # A secret with tls.crt, tls.key and ca.crt, valid for *.RELEASE.NAMESPACE.svc and RELEASE-http.NAMESPACE.svc.
+# By default it is RELEASE-tls, which the setup generates.
 tlsSecret: ""
+# Allow unencrypted traffic, for example inside a service mesh. Unless you set tlsSecret, this turns TLS off.
+# To change it for a running cluster, see "Enable TLS on running pods" in the manual.
+insecurePlaintext: false
 # How long a deleted pod keeps voting while another member is unhealthy. Stopping all pods takes this long too.
 stopWaitSeconds: 40
 
 # Create the missing secrets, bootstrap the cluster, and apply `admin` and `rules` once, at installation.
 # With `helm template` or Argo CD, you create the secrets: see "Install from rendered manifests" in the manual.
-# If it is false, you also set the rules and create the users, including chart-backup. Start with at most 3 pods.
+# If it is false, you also set the rules and create the users, including chart-backup.
 setup: true
 # The password is in the secret RELEASE-admin.
 admin: admin

@@ -18,7 +18,7 @@ setup() {
 if [ "${SETUP_POD:-}" = "$HOLDFAST_NAME" ]; then
   (export HOME=/nonexistent; until sleep 2 && setup; do :; done) &
 fi
-# Bootstrap ends even if Helm was interrupted before its last hook.
+# Bootstrap ends even if Helm was interrupted before its last hook, or the operator has left the config map in place.
 if [ -n "${BOOTSTRAP_DEADLINE:-}" ] && [ "$(date +%s)" -ge "$BOOTSTRAP_DEADLINE" ]; then
   unset HOLDFAST_CLUSTER_STATE
 fi

@@ -136,7 +136,44 @@ resources:
 {{- $found }}
 {{- end }}
 
-{{- define "holdfast.scheme" }}http{{ if .Values.tlsSecret }}s{{ end }}{{ end }}
+{{/* The secret with the certificates, or nothing without TLS. Pods that are migrating to TLS allow plaintext too. */}}
+{{- define "holdfast.tlsSecret" }}
+{{- if .Values.tlsSecret }}{{ .Values.tlsSecret }}
+{{- else if or (not .Values.insecurePlaintext) (.Values.env).HOLDFAST_TLS_PLAINTEXT }}{{ .Release.Name }}-tls
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.scheme" }}http{{ if include "holdfast.tlsSecret" . }}s{{ end }}{{ end }}
+
+{{/* What the peer port of a pod with these variables accepts: plaintext, both or tls. */}}
+{{- define "holdfast.peerProtocol" }}
+{{- if or (not .HOLDFAST_TLS_CERT) (eq (.HOLDFAST_TLS_PORTS | toString | lower) "http") }}plaintext
+{{- else if eq (.HOLDFAST_TLS_PLAINTEXT | toString | lower) "accept" }}both
+{{- else }}tls
+{{- end }}
+{{- end }}
+
+{{/* Fails if pods with these .variables could not connect to the running ones, which would stall the rollout. */}}
+{{- define "holdfast.checkRollout" }}
+{{- $release := .root.Release }}
+{{- with lookup "apps/v1" "StatefulSet" $release.Namespace $release.Name }}
+{{- $running := dict }}
+{{- range (first .spec.template.spec.containers).env }}{{ $_ := set $running .name .value }}{{ end }}
+{{- $change := print (include "holdfast.peerProtocol" $running) " to " (include "holdfast.peerProtocol" $.variables) }}
+{{- $manual := "see \"Enable TLS on running pods\" in the manual" }}
+{{- if eq $change "plaintext to tls" }}
+{{- fail (print "the running pods have no TLS: set insecurePlaintext=true to keep it that way, or " $manual) }}
+{{- else if eq $change "tls to plaintext" }}
+{{- fail (print "the running pods require TLS: keep their values of insecurePlaintext and tlsSecret, or " $manual) }}
+{{- end }}
+{{- $wanted := include "holdfast.tlsSecret" $.root }}
+{{- range .spec.template.spec.volumes }}
+{{- if and (eq .name "tls") $wanted (not $.root.Values.tlsSecret) (ne $wanted (.secret).secretName) }}
+{{- fail (printf "the running pods would not trust generated certificates: set tlsSecret=%s" .secret.secretName) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{/* The pod of a job that runs .script, in which `login` authenticates. It mounts .claim at /backups. */}}
 {{- define "holdfast.client" -}}
@@ -153,7 +190,7 @@ containers:
     env:
       - name: HOLDFAST_ENDPOINT
         value: {{ include "holdfast.scheme" .root }}://{{ .root.Release.Name }}-http.{{ .root.Release.Namespace }}.svc:7600
-      {{- if .root.Values.tlsSecret }}
+      {{- if include "holdfast.tlsSecret" .root }}
       - {name: HOLDFAST_CA, value: /etc/holdfast-backup/ca.crt}
       {{- end }}
     volumeMounts:
@@ -166,7 +203,7 @@ volumes:
     projected:
       sources:
         - secret: {name: {{ .root.Release.Name }}-backup}
-        {{- with .root.Values.tlsSecret }}
+        {{- with include "holdfast.tlsSecret" .root }}
         - secret: {name: {{ . }}, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
   {{- with .claim }}

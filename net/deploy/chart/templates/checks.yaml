@@ -20,6 +20,16 @@
 {{- fail "env.HOLDFAST_CLUSTER_STATE=new needs setup=false, because the setup decides when to bootstrap" }}
 {{- end }}
 
+{{- $env := .Values.env | default dict }}
+{{- if hasKey $env "HOLDFAST_INSECURE_PLAINTEXT" }}
+{{- fail "replace env.HOLDFAST_INSECURE_PLAINTEXT with the value insecurePlaintext" }}
+{{- end }}
+{{- range $key, $encrypted := dict "HOLDFAST_TLS_PLAINTEXT" "refuse" "HOLDFAST_TLS_PORTS" "all" }}
+{{- if and (not $.Values.insecurePlaintext) (ne (get $env $key | default $encrypted | toString | lower) $encrypted) }}
+{{- fail (printf "env.%s allows unencrypted traffic: remove it, or set insecurePlaintext=true" $key) }}
+{{- end }}
+{{- end }}
+
 {{- /* An upgrade can correct `admin` and `rules` only while the setup is unfinished. */}}
 {{- $settingUp := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-bootstrap") | dig "data" "setup_pod" "" }}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}

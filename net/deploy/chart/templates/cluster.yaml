@@ -3,7 +3,7 @@
 {{- $scheme := include "holdfast.scheme" . }}
 {{- $secrets := dict }}
 {{- if .Values.setup }}{{ $secrets = dict "admin" (print $name "-admin") "backup" (print $name "-backup") }}{{ end }}
-{{- with .Values.tlsSecret }}{{ $secrets = set $secrets "tls" . }}{{ end }}
+{{- with include "holdfast.tlsSecret" . }}{{ $secrets = set $secrets "tls" . }}{{ end }}
 {{- /* Further pods join, so that scaling restarts none. All must find a pod that was restored from its own volume. */}}
 {{- $members := list }}
 {{- range until $replicas }}
@@ -11,17 +11,23 @@
 {{- $members = append $members (printf "%s-%d=%s-%d.%s.$(NAMESPACE).svc:7700" $name . $name . $name) }}
 {{- end }}
 {{- end }}
+{{- /* While the pods migrate to TLS, some have no CA with which they could verify the others. */}}
+{{- $migrates := eq ((.Values.env).HOLDFAST_TLS_PLAINTEXT | toString | lower) "accept" }}
 {{- /* The variables that `env` can replace. */}}
 {{- $defaults := dict
   "HOME" "/home/holdfast"
   "HOLDFAST_DATA_DIR" (include "holdfast.dataDir" .)
   "HOLDFAST_HTTP_ADDR" "0.0.0.0:7600"
-  "HOLDFAST_HTTP_ADVERTISE" (printf "%s://$(HOLDFAST_NAME).%s.$(NAMESPACE).svc:7600" $scheme $name)
+  "HOLDFAST_HTTP_ADVERTISE" (printf "%s://$(HOLDFAST_NAME).%s.$(NAMESPACE).svc:7600" (ternary "http" $scheme $migrates) $name)
   "HOLDFAST_INITIAL_MEMBERS" (join "," $members)
   "HOLDFAST_PEER_ADDR" "0.0.0.0:7700"
   "HOLDFAST_PEER_TOKEN_FILE" "/etc/holdfast/token"
 }}
-{{- if .Values.tlsSecret }}
+{{- if .Values.insecurePlaintext }}
+{{- $_ := set $defaults "HOLDFAST_INSECURE_PLAINTEXT" "true" }}
+{{- end }}
+{{- if $secrets.tls }}
+{{- $_ := set $defaults "HOLDFAST_CA" "/etc/holdfast-tls/ca.crt" }}
 {{- $_ := set $defaults "HOLDFAST_TLS_CERT" "/etc/holdfast-tls/tls.crt" }}
 {{- $_ := set $defaults "HOLDFAST_TLS_KEY" "/etc/holdfast-tls/tls.key" }}
 {{- $_ := set $defaults "HOLDFAST_TLS_CA" "/etc/holdfast-tls/ca.crt" }}
@@ -33,6 +39,7 @@
 {{- $_ := unset $defaults $key }}
 {{- end }}
 {{- end }}
+{{- include "holdfast.checkRollout" (dict "root" . "variables" (merge dict $env $defaults)) }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -95,11 +102,10 @@ spec:
       {{- include "holdfast.pod" (dict "root" . "member" true) | nindent 6 }}
       containers:
         - {{ include "holdfast.container" . | indent 10 | trim }}
-          {{- if .Values.setup }}
-          command: [sh, -c, {{ .Files.Get "scripts/start.sh" | quote }}]
-          {{- else }}
-          args: [serve]
-          {{- end }}
+          command:
+            - sh
+            - -c
+            - | {{- .Files.Get "scripts/start.sh" | trim | nindent 14 }}
           env:
             - name: NAMESPACE
               valueFrom:
@@ -113,14 +119,14 @@ spec:
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-bootstrap, key: cluster_state, optional: true}
             {{- end }}
+            - name: BOOTSTRAP_DEADLINE
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-bootstrap, key: deadline, optional: true}
             - {name: STOP_WAIT_SECONDS, value: "{{ int .Values.stopWaitSeconds }}"}
             {{- if .Values.setup }}
             - name: SETUP_POD
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-bootstrap, key: setup_pod, optional: true}
-            - name: BOOTSTRAP_DEADLINE
-              valueFrom:
-                configMapKeyRef: {name: {{ $name }}-bootstrap, key: deadline, optional: true}
             - {name: ADMIN, value: {{ quote .Values.admin }}}
             - {name: SETUP_FLAGS, value: {{ quote .Values.rules }}}
             {{- end }}
