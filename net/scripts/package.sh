@@ -10,7 +10,7 @@ set -euo pipefail
 
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 readonly CONFIG=/etc/holdfast/holdfast.toml DATA=/var/lib/holdfast URL=http://127.0.0.1:7600
-readonly BACKUPS=/var/backups/holdfast
+readonly BACKUPS=/var/backups/holdfast TOKEN=/etc/holdfast/token UNIT=/tmp/unit
 
 say() { printf '%5d s  %s\n' $SECONDS "$*"; }
 fail() { echo "package: $*" >&2; exit 1; }
@@ -28,8 +28,6 @@ outside() { # outside BINARY
   fi
   mv "$made"/*.deb "$made/old.deb"
   dpkg-deb --raw-extract "$made/old.deb" "$made/next"
-  # No service manager runs here: what the package asks of one is read.
-  grep -q try-restart "$made/next/DEBIAN/postinst" || fail 'an upgrade does not restart a running node'
   [ ! -e "$made/next/DEBIAN/preinst" ] || fail 'an upgrade stops the node first'
   [ -e "$made/next/usr/share/man/man1/holdfast-serve.1.gz" ] || fail 'there is no page of the manual'
   sed -i 's/^Version: .*/Version: 0.0.2/' "$made/next/DEBIAN/control"
@@ -63,9 +61,66 @@ quick_start() { # by a user who is nobody special, in a folder of their own
   cd /
 }
 
+readonly AS_NODE=(setpriv --reuid holdfast --regid holdfast --clear-groups)
+
 serve() { # as the unit does it
-  start /tmp/node.log setpriv --reuid holdfast --regid holdfast --clear-groups \
-    holdfast serve --config $CONFIG
+  start /tmp/node.log "${AS_NODE[@]}" holdfast serve --config $CONFIG
+}
+
+waits_without_its_volume() {
+  mount -t tmpfs -o "uid=$(id -u holdfast)" empty $DATA
+  "${AS_NODE[@]}" holdfast serve --config $CONFIG 2>/tmp/node.log &
+  timeout 60 sh -c 'until grep -q "holdfast init" /tmp/node.log; do sleep 0.1; done' ||
+    fail "an empty node does not wait: $(tail -n 3 /tmp/node.log)"
+  stop
+  umount $DATA
+}
+
+# No service manager runs here. This one reports a running service with the properties in $UNIT, and records restarts.
+mock_systemd() {
+  mkdir -p $UNIT /run/systemd/system
+  rm -f /usr/sbin/policy-rc.d /usr/bin/systemctl
+  cat >/usr/bin/systemctl <<END
+#!/bin/sh
+case "\$*" in
+  show*) cat "$UNIT/\${3#--property=}" ;;
+  *restart*holdfast.service) touch $UNIT/restarted ;;
+esac
+END
+  chmod 755 /usr/bin/systemctl
+  local command
+  command=$(sed -n 's/^ExecStart=//p' /lib/systemd/system/holdfast.service)
+  echo "{ path=/usr/bin/holdfast ; argv[]=$command ; ignore_errors=no ; start_time=[n/a] ; pid=0 }" >$UNIT/ExecStart
+  echo holdfast >$UNIT/User
+  echo $$ >$UNIT/MainPID
+  touch $UNIT/Environment $UNIT/EnvironmentFiles
+}
+
+restarts() { # restarts COMMAND...
+  "$@" >/dev/null
+  rm $UNIT/restarted || fail "$* does not restart the node"
+}
+
+keeps_running() { # keeps_running CAUSE COMMAND...
+  if "${@:2}" >/tmp/dpkg.log 2>&1; then fail "${*:2} succeeds despite $1"; fi
+  grep -q "$1" /tmp/dpkg.log || fail "${*:2} does not name $1: $(cat /tmp/dpkg.log)"
+  [ ! -e $UNIT/restarted ] || fail "${*:2} restarts the node despite $1"
+}
+
+restarts_only_with_a_valid_configuration() { # restarts_only_with_a_valid_configuration PACKAGE
+  sed -i 's/127.0.0.1:7600/10.0.0.1:7600/' $CONFIG
+  keeps_running insecure_plaintext env HOLDFAST_INSECURE_PLAINTEXT=true dpkg -i "$1"
+  echo '"OTHER=two words" HOLDFAST_INSECURE_PLAINTEXT=true' >$UNIT/Environment
+  restarts dpkg --configure holdfast
+
+  printf '%s (ignore_errors=yes)\n' /tmp/missing.env /tmp/node.env >$UNIT/EnvironmentFiles
+  printf '# A file overrides the unit.\nHOLDFAST_INSECURE_PLAINTEXT="false"' >/tmp/node.env
+  keeps_running insecure_plaintext dpkg -i "$1"
+  rm /tmp/node.env
+  chown root $TOKEN
+  keeps_running peer_token_file dpkg --configure holdfast
+  chown holdfast $TOKEN
+  restarts dpkg --configure holdfast
 }
 
 back_up() { # as the timer does it
@@ -74,8 +129,7 @@ back_up() { # as the timer does it
   [ ! -L /etc/systemd/system/timers.target.wants/holdfast-backup.timer ] || fail 'the backup timer is enabled'
   [ "$(stat -c '%U %a' /etc/holdfast/backup.env)" = 'root 600' ] || fail 'others can read the backup token'
   # shellcheck disable=SC2046 # settings and arguments without spaces
-  env $(grep '^[A-Z]' /etc/holdfast/backup.env) setpriv --reuid holdfast --regid holdfast --clear-groups \
-    $(sed -n 's/^ExecStart=//p' $unit.service) >/dev/null
+  env $(grep '^[A-Z]' /etc/holdfast/backup.env) "${AS_NODE[@]}" $(sed -n 's/^ExecStart=//p' $unit.service) >/dev/null
 }
 
 inside() { # inside FOLDER
@@ -83,31 +137,40 @@ inside() { # inside FOLDER
   export DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bin
   dpkg -i "$1/old.deb" >/dev/null
   [ "$(stat -c '%U %a' $DATA)" = 'holdfast 750' ] || fail "$DATA has the wrong owner or mode"
+  [ "$(stat -c '%U %a %s' $TOKEN)" = 'holdfast 400 64' ] || fail "$TOKEN has the wrong owner, mode or size"
+  cp $TOKEN /tmp/token
   say "installed $(dpkg-query -W holdfast)"
   quick_start
   say 'the quick start works'
 
   echo 'log = "debug"' | cat - $CONFIG >/tmp/changed
   cp /tmp/changed $CONFIG
+  "${AS_NODE[@]}" holdfast init --config $CONFIG >/dev/null
   serve
   holdfast kv put colour blue >/dev/null
   back_up
   holdfast verify $BACKUPS/holdfast-*.image >/dev/null
   say 'the backup service works'
   stop
-  dpkg -i "$1/new.deb" >/dev/null
+  waits_without_its_volume
+  say 'the node bootstraps only once'
+  mock_systemd
+  restarts dpkg -i "$1/new.deb"
+  cmp /tmp/token $TOKEN || fail 'the upgrade has changed the peer token'
   cmp /tmp/changed $CONFIG || fail 'the upgrade has changed the configuration'
   serve
   [ "$(holdfast kv get colour)" = blue ] || fail 'the upgrade has lost the data'
   stop
   say "upgraded to $(dpkg-query -W holdfast): configuration and data are as they were"
+  restarts_only_with_a_valid_configuration "$1/new.deb"
+  say 'an upgrade restarts the node only if it accepts its configuration'
 
   dpkg -r holdfast >/dev/null
   [ -e $CONFIG ] && [ -d $DATA/log ] || fail 'removing has taken configuration or data along'
   [ ! -e /usr/bin/holdfast ] || fail 'removing has left the program'
   say 'removed: configuration and data stay'
   dpkg -P holdfast | grep -F $DATA
-  [ ! -e $CONFIG ] && [ -d $DATA/log ] || fail 'a purge takes the configuration and leaves the data'
+  [ ! -e $CONFIG ] && [ ! -e $TOKEN ] && [ -d $DATA/log ] || fail 'a purge takes the configuration and leaves the data'
   compgen -G "$BACKUPS/holdfast-*.image" >/dev/null || fail 'a purge has removed the backups'
   say 'purged: data and backups stay'
 }
