@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `lock` | locked while the process runs |
 //! | `identity` | magic, version, length, bincode (name, member id, cluster id, epoch, state), CRC |
+//! | `bootstrap` | written by `holdfast init`, and removed once the member belongs to a cluster |
 //! | `formed` | exists once the member belongs to a cluster |
 //! | `held` | the reason why the member is fenced, if peers have shown that its log is an older copy |
 //! | `peers` | Text: the peers' last known addresses, builds and newest entry types, and the peer records. The file names its own inode number and birth time. In a copy of the file, only the records are used. A line `copied group N` names a group that was copied with the directory, and has not had its rollback check since. The records are valid in the cluster and recovery epoch that the file names. |
