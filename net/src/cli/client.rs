@@ -12,6 +12,9 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// As long as a connect may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Sends these credentials from the next connection on.
 pub(super) fn set_credentials(authorization: BTreeMap<String, String>) {
     set_credentials_with_issuers(authorization, BTreeMap::new());
@@ -60,6 +63,10 @@ pub(super) async fn connect(endpoint: &str) -> Result<Client, ClientError> {
     let mut client = Client::connect_with(endpoint, tls::trusted).await?;
     let issuer = issuer(endpoint);
     let cluster = if issuer.is_some() { client.identify().await? } else { None };
+    // A port that requires TLS rejects plaintext only after it was sent. Identifying has tested that already.
+    if issuer.is_none() && is_plaintext_beyond_loopback(endpoint) {
+        client.probe(PROBE_TIMEOUT).await?;
+    }
     if may_send(issuer.as_deref(), cluster.as_deref()) {
         client.authorization = credentials_for(endpoint);
     } else if !context().has_warned.swap(true, Ordering::Relaxed) {
@@ -69,6 +76,10 @@ pub(super) async fn connect(endpoint: &str) -> Result<Client, ClientError> {
         ));
     }
     Ok(client)
+}
+
+fn is_plaintext_beyond_loopback(endpoint: &str) -> bool {
+    BaseUrl::parse(endpoint).is_some_and(|url| !url.tls && !url.at.is_loopback())
 }
 
 /// Connects, sends one request, and closes the connection.

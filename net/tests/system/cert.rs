@@ -1,14 +1,20 @@
 //! `holdfast cert create`, and the TLS that addresses beyond loopback require.
 
-use crate::common::{Cluster, binary, command, done, eventually, holdfast, stderr, stdout, text};
+use crate::common::{
+    Cluster, binary, command, done, eventually, fed, holdfast, stderr, stdout, text,
+};
 use crate::released::Release::R299a92fb;
-use crate::tls::{Authority, at, write};
+use crate::tls::{Authority, alone, at, write};
 use holdfast_net::config::{MemberEntry, Settings};
 use holdfast_net::node::Node;
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::sync::mpsc;
+use std::thread;
 
 fn create(dir: &Path, members: &[&str]) -> Output {
     holdfast(&[&["cert", "create", "--dir", text(dir)], members].concat())
@@ -105,6 +111,42 @@ fn an_existing_authority_is_never_replaced() {
     rejects("n1=10.0.0.1", "another tool");
     fs::remove_file(dir.join("ca.key")).expect("removed");
     rejects("n1=10.0.0.1", "ca.key is not");
+}
+
+/// Forwards connections to `port`. Returns its own port, and what clients have sent.
+fn record(port: u16) -> (u16, mpsc::Receiver<Vec<u8>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let own = listener.local_addr().expect("bound").port();
+    let (sender, sent) = mpsc::channel();
+    thread::spawn(move || -> io::Result<()> {
+        for client in listener.incoming() {
+            let mut client = client?;
+            let mut request = [0; 4096];
+            let length = client.read(&mut request)?;
+            sender.send(request[..length].to_vec()).map_err(io::Error::other)?;
+            let mut node = TcpStream::connect(("127.0.0.1", port))?;
+            node.write_all(&request[..length])?;
+            thread::spawn(move || io::copy(&mut node, &mut client));
+        }
+        Ok(())
+    });
+    (own, sent)
+}
+
+#[test]
+fn a_login_without_https_reveals_no_password() {
+    let dir = tempfile::tempdir().expect("a directory");
+    done(&create(dir.path(), &["n1=127.0.0.1"]));
+    let (_node, port) = alone(dir.path(), &[]);
+    let (relay, sent) = record(port);
+    // This address is not loopback, but reaches this machine.
+    let endpoint = format!("0.0.0.0:{relay}");
+    eventually("the error names the remedy", || {
+        let login = ["login", "alice", "--endpoint", &endpoint, "--timeout", "1"];
+        stderr(&fed(dir.path(), &login, "correct horse")).contains("use https://").then_some(())
+    });
+    let sent = String::from_utf8(sent.try_iter().flatten().collect()).expect("HTTP");
+    assert!(sent.contains("/livez") && !sent.contains("authorization"), "{sent}");
 }
 
 #[tokio::test]
