@@ -1,7 +1,7 @@
 //! Validates the settings of a host and starts it.
 
 use crate::app::{AppMachine, AppRegistry};
-use crate::config::{ConfigError, LoopbackOnly, Timing, TlsTable, at_least, check_name, wrong};
+use crate::config::{ConfigError, Timing, TlsTable, at_least, check_name, wrong};
 use crate::error::HostError;
 use crate::host::Host;
 use crate::host_core::{Settings, home_options};
@@ -9,6 +9,7 @@ use crate::maintenance::maintain;
 use crate::peer::auth::Token;
 use crate::peer::{Listener, PeerAddress, is_loopback};
 use crate::plain;
+use crate::plaintext::LoopbackOnly;
 use crate::restore::{BackupFile, OpenOptions};
 use crate::tls::Security;
 use crate::wording::FrontEnd;

@@ -44,6 +44,7 @@ mod membership;
 pub mod metrics;
 pub mod peer;
 mod plain;
+mod plaintext;
 mod proposer;
 mod question;
 mod registry;
@@ -93,6 +94,7 @@ pub mod internal {
     pub use crate::log_limiter::LogLimiter;
     pub use crate::membership::{Approval, MemberBuild};
     pub use crate::peer::Listener;
+    pub use crate::plaintext::LoopbackOnly;
     pub use crate::proposer::Proposer;
     pub use crate::question::{Answer, Question};
     pub use crate::registry::{Pending, Registry, Unfit};

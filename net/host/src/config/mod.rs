@@ -2,12 +2,9 @@
 
 #[doc(hidden)]
 pub mod path;
-mod plaintext;
 mod timing;
 mod tls;
 
-#[doc(hidden)]
-pub use plaintext::LoopbackOnly;
 pub use timing::{Timing, at_least};
 pub use tls::{ClientCerts, Plaintext, Ports, TlsTable};
 

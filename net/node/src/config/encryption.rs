@@ -1,7 +1,7 @@
 //! Decides which addresses of a node may carry unencrypted traffic.
 
 use super::{Config, ConfigError, Plaintext};
-use holdfast_host::config::LoopbackOnly;
+use holdfast_host::internal::LoopbackOnly;
 use holdfast_host::tls::Security;
 use std::fmt::Display;
 

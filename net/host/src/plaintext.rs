@@ -1,12 +1,11 @@
 //! Keeps unencrypted traffic on this machine.
 
-use super::{ConfigError, wrong};
+use crate::config::{ConfigError, wrong};
 use crate::peer::PeerAddress;
 use holdfast_socket::address::HostPort;
 
 /// The check for a port that lacks TLS or accepts plaintext, on a host without `insecure_plaintext`.
 #[derive(Copy, Clone, Debug)]
-#[doc(hidden)]
 pub struct LoopbackOnly {
     /// How the program's user enables TLS, or allows plaintext.
     pub remedy: &'static str,
