@@ -85,14 +85,14 @@ holdfast cluster rules --prefer-leaders none
 
 section 'Enable lease reads'
 run_block
-holdfast topic list --linearizable
+holdfast topic list
 holdfast cluster rules --lease-reads off
 
 # From here on, each partition of `orders` has a record, as if a broker had written it.
 directories() { # directories NAME=DIR...: the number and directory of each partition that these nodes serve
   local node
   for node in "$@"; do
-    curl -f "$(column "${node%=*}" 11)/v1/partitions?topic=orders&here=true" |
+    curl -f "$(column "${node%=*}" 11)/v1/partitions?topic=orders&here=true&level=local" |
       python3 -c 'import json, sys
 for it in json.load(sys.stdin)["partitions"]: print(it["partition"], sys.argv[1] + "/" + it["here"]["dir"])' "${node#*=}"
   done

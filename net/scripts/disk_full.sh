@@ -160,9 +160,9 @@ for _ in $(seq "$hold"); do
   sleep 1
   cat /dev/zero >>"$dir/$first/filler" 2>/dev/null
   everybody_runs
-  reads "$first" '' || closed "$first" || fail "$first answers no local read"
+  reads "$first" '?level=local' || closed "$first" || fail "$first answers no local read"
 done
-say "$first has been full for $hold s and runs; its local reads: $(curl -s "$(url_of "$first")/v1/kv/kept")"
+say "$first has been full for $hold s and runs; its local reads: $(curl -s "$(url_of "$first")/v1/kv/kept?level=local")"
 
 kill -9 "${pid[$first]}"
 wait "${pid[$first]}" 2>/dev/null
@@ -195,7 +195,7 @@ for n in n1 n2 n3; do until_true 60 "$n catches up" ready $n; done
 say 'there is space again: all catch up by themselves'
 for n in n1 n2 n3; do fill $n; done
 for n in n1 n2 n3; do until_true 60 "a write through $n is refused" refilled n1 refilled n2 refilled n3 refused $n; done
-for n in n1 n2 n3; do reads $n '' || fail "$n answers no local read"; done
+for n in n1 n2 n3; do reads $n '?level=local' || fail "$n answers no local read"; done
 # Who was full first lags behind by what the others still took: only the leader surely has it all.
 read_of_leader() { reads "$(leader)" '?level=linearizable'; }
 until_true 20 'a linearizable read is answered' read_of_leader

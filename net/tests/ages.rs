@@ -43,28 +43,28 @@ fn dam(dev: &Dev, follower: u16) -> Instant {
 #[test]
 fn delayed_appends_do_not_reduce_reported_staleness() {
     let _testbed = Testbed::start();
-    const KEY: &str = "/v1/kv/colour";
+    const KEY: &str = "/v1/kv/colour?level=local";
     let (_dir, dev) = Dev::temporary(3, &[]);
     let follower = (dev.leader().2 + 1) % 3;
     let (port, url) = (dev.http + follower, dev.url(follower));
-    assert_eq!(http(port, "PUT", KEY, b"blue").0, 200);
+    assert_eq!(http(port, "PUT", "/v1/kv/colour", b"blue").0, 200);
     dev.json(&["topic", "create", "orders", "--json"]);
 
     is_renewed(|| age(port, KEY));
     is_renewed(|| age(port, KEY));
-    assert_eq!(age(port, "/v1/kv/colour?level=linearizable"), Some(Duration::ZERO));
+    assert_eq!(age(port, "/v1/kv/colour"), Some(Duration::ZERO));
     let bounded = age(port, "/v1/kv/colour?max_age_ms=20").expect("an age");
     assert!(bounded <= Duration::from_millis(20), "{bounded:?}");
     let topic = ["/v1/topics", "/v1/topics/orders", "/v1/topics/orders/schemas"];
     for path in topic.into_iter().chain(["/v1/kv", "/v1/partitions"]) {
-        assert!(age(port, path).is_some(), "{path}");
+        assert!(age(port, &format!("{path}?level=local")).is_some(), "{path}");
     }
     // A not-found response is as stale as any other.
     for path in ["/v1/kv/none", "/v1/topics/none", "/v1/topics/orders/schemas/1"] {
-        let said = get_json(port, path);
+        let said = get_json(port, &format!("{path}?level=local"));
         assert!(said["age_ms"].is_u64(), "{path}: {said}");
     }
-    let got = json(&["kv", "get", "colour", "--json", "--endpoint", &url]);
+    let got = json(&["kv", "get", "colour", "--local", "--json", "--endpoint", &url]);
     assert!(got["age_ms"].is_u64(), "{got}");
 
     let dammed = dam(&dev, follower);

@@ -51,6 +51,7 @@ mod plane;
 mod platform;
 mod pods;
 mod prefixes;
+mod read_levels;
 mod readiness;
 mod recovery;
 mod repair;

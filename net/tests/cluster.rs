@@ -47,7 +47,7 @@ fn a_stop_just_after_a_write_takes_a_checkpoint() {
 }
 
 #[test]
-fn without_a_quorum_writes_time_out_and_reads_continue() {
+fn without_a_quorum_writes_time_out_and_local_reads_continue() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);
     dev.json(&["kv", "put", "color", "green", "--json"]);
@@ -60,7 +60,7 @@ fn without_a_quorum_writes_time_out_and_reads_continue() {
     assert_eq!(status, 503, "{body}");
     assert!(body.contains("\"code\":\"unavailable\""), "{body}");
     assert_eq!(http(dev.http, "GET", "/livez", b"").0, 200);
-    let (status, body) = http(dev.http, "GET", "/v1/kv/color", b"");
+    let (status, body) = http(dev.http, "GET", "/v1/kv/color?level=local", b"");
     assert_eq!((status, body.as_str()), (200, "green"));
     let (status, body) =
         http(dev.http, "GET", "/v1/kv/color?level=linearizable&timeout_ms=300", b"");
@@ -125,7 +125,7 @@ fn an_empty_node_started_with_existing_waits_and_says_so() {
     let mut node = Process::start(serve_among("n1", &members, base, &dir.path().join("n1"), &[]));
     node.wait_for_line("a log line", |line| line.contains("waiting to join a cluster"));
     common::wait_not_ready(base, &["waiting to join a cluster"]);
-    let (status, body) = http(base, "GET", "/v1/kv/a", b"");
+    let (status, body) = http(base, "GET", "/v1/kv/a?level=local", b"");
     assert!(status == 503 && body.contains("not_ready"), "{status} {body}");
     let (_, body) = http(base, "GET", "/v1/status", b"");
     assert!(body.contains("\"role\":\"waiting\""), "{body}");

@@ -227,7 +227,7 @@ fn a_lagging_node_changes_users_and_roles_on_the_current_state() {
                 send(n3, Some(&alice), "PUT", "/v1/users/bob/roles", "{}"),
                 send(n3, Some(&alice), "DELETE", &format!("/v1/users/gone{round}"), ""),
                 send(n3, Some(&alice), "POST", "/v1/topics", &topic),
-                send(n3, Some(&new), "GET", "/v1/kv", ""),
+                send(n3, Some(&new), "GET", "/v1/kv?level=local", ""),
             ]
         });
         let statuses = requests.map(InFlight::status);
@@ -277,13 +277,18 @@ fn a_partitioned_node_serves_local_reads_and_sends_unknown_tokens_elsewhere() {
     n3_follows(&trio, &alice);
     (0..2).for_each(|node| trio.kill(node));
     sleep(TOO_OLD);
-    for path in ["/v1/kv/a", "/v1/kv/a?max_age_ms=3600000", "/v1/export?level=local", "/v1/users"] {
+    for path in [
+        "/v1/kv/a?level=local",
+        "/v1/kv/a?max_age_ms=3600000",
+        "/v1/export?level=local",
+        "/v1/users?level=local",
+    ] {
         assert_eq!(http_with(port, "GET", path, &[&alice], b"").0, 200, "{path}");
     }
     let read = block_on(async { client(port, &bob).get("a", Level::Local).await });
     assert!(read.expect("served").is_some());
     assert_eq!(http(port, "GET", "/v1/kv/a", b"").0, 401);
-    assert_eq!(http_with(port, "GET", "/v1/kv/a", &[&bearer("hf_0")], b"").0, 503);
+    assert_eq!(http_with(port, "GET", "/v1/kv/a?level=local", &[&bearer("hf_0")], b"").0, 503);
     let (status, body) = http_with(port, "PUT", "/v1/kv/a?timeout_ms=200", &[&alice], b"2");
     assert!(status == 503 && body.contains(r#""may_commit":false"#), "{status} {body}");
 }

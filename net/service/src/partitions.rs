@@ -1,6 +1,6 @@
 //! Lists partitions with their owners.
 
-use super::read::{PAGE, view};
+use super::read::{PAGE, view_for};
 use super::{Consistency, Read, page_size};
 use super::{Context, Need, Service};
 use holdfast_env as env;
@@ -168,7 +168,7 @@ impl Service {
     ) -> Result<Read<Partitions>, Error> {
         let (caller, limit) =
             (Arc::clone(cx.client_or_member(Need::LocalRead)?), page_size(list.limit)?);
-        let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
+        let (view, age) = view_for(&self.node, cx, consistency).await?;
         let node = Arc::clone(&self.node);
         let me = node.owner();
         let report = self.node.report();

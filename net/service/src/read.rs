@@ -14,6 +14,9 @@ pub use holdfast_client::protocol::Level as Consistency;
 /// Items in one page, unless the caller asks for fewer.
 pub(super) const PAGE: usize = 1000;
 
+const LOCAL_READ_REMEDY: &str =
+    "; to read this node's state, which may be stale, pass `level=local` or `--local`";
+
 /// The number of items in a page for which the caller gave `limit`.
 pub(crate) fn page_size(limit: Option<usize>) -> Result<usize, Error> {
     match limit {
@@ -108,6 +111,20 @@ pub(crate) async fn view(
     }
 }
 
+/// The view for a read of this request. If only a local read is possible, the error says how to ask for one.
+pub(crate) async fn view_for(
+    node: &Node,
+    cx: &Context,
+    consistency: Consistency,
+) -> Result<(Reader, Age), Error> {
+    view(node, consistency, cx.timeout_ms()).await.map_err(|mut why| {
+        if why.kind == Kind::Unavailable && open_view(node, false).is_ok() {
+            why.message.push_str(LOCAL_READ_REMEDY);
+        }
+        why
+    })
+}
+
 impl Service {
     /// Runs a read: `authorize` first, then `read` on a view that satisfies `consistency`. `read` returns the applied
     /// index and the value.
@@ -122,7 +139,7 @@ impl Service {
     ) -> Result<Read<T>, Error> {
         let caller = cx.client(Need::LocalRead)?;
         authorize(caller)?;
-        let (view, age) = view(&self.node, consistency, cx.timeout_ms()).await?;
+        let (view, age) = view_for(&self.node, cx, consistency).await?;
         let result = read(view, Arc::clone(caller)).await;
         if !result.as_ref().is_err_and(|why| why.kind == Kind::Forbidden) {
             cx.recheck(&self.node).await?;

@@ -295,7 +295,8 @@ async fn fetch(
     key: &str,
 ) -> Result<Option<Stored>, holdfast_node::client::ClientError> {
     let kind = if op == "create" { "topics" } else { "kv" };
-    let path = format!("/v1/{kind}/{}", holdfast_node::client::escape(key));
+    // The caller has already waited for this node to catch up.
+    let path = format!("/v1/{kind}/{}?level=local", holdfast_node::client::escape(key));
     let answer = client.request(Method::GET, &path, Bytes::new(), CATCH_UP).await?;
     if answer.status == StatusCode::NOT_FOUND {
         return Ok(None);

@@ -133,16 +133,19 @@ impl KvCommand {
 
 #[derive(clap::Args)]
 pub(super) struct ReadArgs {
-    /// Read everything that was committed before the call; needs a quorum [default: the node's local state]
+    /// Read everything that was committed before the call, which needs a quorum. This is the default
     #[arg(long)]
     linearizable: bool,
+    /// Read the state of one node, which needs no quorum and may be stale
+    #[arg(long, conflicts_with_all = ["linearizable", "max_age"])]
+    local: bool,
     /// Accept data that is at most this stale, such as 500ms or 2s; a bare number is milliseconds
     #[arg(long, value_name = "TIME", conflicts_with = "linearizable", value_parser = duration::millis)]
     max_age: Option<u64>,
 }
 
 impl ReadArgs {
-    pub(super) const NEWEST: Self = Self { linearizable: true, max_age: None };
+    pub(super) const NEWEST: Self = Self { linearizable: true, local: false, max_age: None };
 }
 
 #[derive(Subcommand)]
@@ -273,11 +276,12 @@ fn retention(text: &str) -> Result<u64, String> {
     })
 }
 
+/// The query parameter for the level of a read. It is always sent, because the default of 0.1.6 is a local read.
 pub(super) fn level(read: &ReadArgs, joint: char) -> String {
     match read.max_age {
         Some(age) => format!("{joint}max_age_ms={age}"),
-        None if read.linearizable => format!("{joint}level=linearizable"),
-        None => String::new(),
+        None if read.local => format!("{joint}level=local"),
+        None => format!("{joint}level=linearizable"),
     }
 }
 

@@ -120,7 +120,9 @@ impl Lock<'_> {
 
     /// Waits until the lock appears to be free, or `--wait` is over.
     async fn until_free(&self, started: Instant) -> Result<(), Failure> {
-        let path = format!("/v1/kv/{}", escape(&String::from_utf8_lossy(&self.contender.key)));
+        // A stale result only changes the time of the next attempt, so waiters need not load the leader.
+        let key = escape(&String::from_utf8_lossy(&self.contender.key));
+        let path = format!("/v1/kv/{key}?level=local");
         let polling_since = clock::instant();
         while clock::since(polling_since) < RETRY_EVERY {
             let left = self.args.wait.map(|wait| wait.saturating_sub(clock::since(started)));

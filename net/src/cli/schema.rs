@@ -61,6 +61,8 @@ pub(super) enum SchemaCommand {
         schema: String,
         #[command(flatten)]
         client: ClientArgs,
+        #[command(flatten)]
+        read: ReadArgs,
     },
 }
 
@@ -105,8 +107,9 @@ pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {
                 false => super::data::print_value(&answer.body),
             }
         }
-        SchemaCommand::Check { topic, file, schema, client } => {
+        SchemaCommand::Check { topic, file, schema, client, read } => {
             let path = format!("/v1/topics/{}/schemas/{}/check", escape(&topic), escape(&schema));
+            let path = path + &level(&read, '?');
             let body = document(file.as_deref())?;
             let request = Ask { method: Method::POST, path: &path, body };
             let answer = expect_success(ask(&client, request).await?)?;

@@ -101,7 +101,7 @@ impl Dev {
 
 /// Waits until every node has this key. A write is acknowledged as soon as a quorum has it.
 pub(crate) fn wait_for_key(dev: &Dev, key: &str) {
-    let path = format!("/v1/kv/{key}");
+    let path = format!("/v1/kv/{key}?level=local");
     for port in dev.http..dev.http + dev.nodes {
         until_ok(&path, port, "GET", &path, b"");
     }

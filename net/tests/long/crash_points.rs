@@ -303,7 +303,8 @@ fn a_restored_node_serves_or_is_rejected_with_a_small_file_torn_or_missing() {
             if trio.node(0).has_ended() {
                 return Some(None);
             }
-            let read = listens(trio.port).then(|| http(trio.port, "GET", "/v1/kv/key", b""))?;
+            let read = listens(trio.port)
+                .then(|| http(trio.port, "GET", "/v1/kv/key?level=local", b""))?;
             (read.0 != 503).then_some(Some(read))
         });
         let log = trio.node(0).text();

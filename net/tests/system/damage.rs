@@ -106,7 +106,7 @@ fn the_scrubber_finds_corruption_and_peers_repair_it() {
     // later read would find the corruption before the scrubber does.
     eventually("it holds the last key", || {
         local_status(dev.http + 1)?;
-        (http(dev.http + 1, "GET", "/v1/kv/k39", b"").0 == 200).then_some(())
+        (http(dev.http + 1, "GET", "/v1/kv/k39?level=local", b"").0 == 200).then_some(())
     });
     rot(&data, &hit);
     second.wait_for_line("a line of the scrub", |line| {
@@ -170,7 +170,7 @@ fn a_node_with_an_unverifiable_log_is_fenced_and_changes_nothing() {
         let write = http(dev.http, "PUT", "/v1/kv/after", b"x");
         (write.0 == 200).then_some(())
     });
-    let (read, _) = http(dev.http + 2, "GET", "/v1/kv/after", b"");
+    let (read, _) = http(dev.http + 2, "GET", "/v1/kv/after?level=local", b"");
     assert_ne!(read, 200, "it serves no reads");
     for (method, path) in [("GET", "/v1/kv/after?level=linearizable"), ("PUT", "/v1/kv/after")] {
         let (status, body) = http(dev.http + 2, method, path, b"y");

@@ -30,7 +30,7 @@ fn a_full_node_rejects_writes_and_serves_reads() {
     assert!(refusal.contains("\"code\":\"disk_full\""), "{refusal}");
     assert!(acknowledged > 5, "refused at {acknowledged}");
     for _ in 0..20 {
-        assert_eq!(http(port, "GET", "/v1/kv/k0", b"").0, 200, "reads go on");
+        assert_eq!(http(port, "GET", "/v1/kv/k0?level=local", b"").0, 200, "reads go on");
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
     let status = member(port);

@@ -90,7 +90,7 @@ pub(crate) fn acknowledged(ledger: &Path) -> BTreeMap<String, (u64, String)> {
 
 /// A key's value on a node, with the index that wrote it.
 fn read(port: u16, key: &str) -> Option<(u64, String)> {
-    let (head, body) = get_raw(port, &format!("/v1/kv/{key}"));
+    let (head, body) = get_raw(port, &format!("/v1/kv/{key}?level=local"));
     let modified = head.lines().find_map(|line| line.strip_prefix("holdfast-modified: "));
     Some((modified?.parse().expect("an index"), body))
 }

@@ -55,7 +55,7 @@ fn uncommitted_entries_are_not_reported_while_their_truncation_is_synced() {
     // New watchers keep arriving while n1 replaces its entries.
     let (path, until) = (format!("/v1/watch?from={}", committed + 1), Instant::now() + PATIENCE);
     let mut watchers = Vec::new();
-    while http(port, "GET", "/v1/kv/real", b"").0 != 200 {
+    while http(port, "GET", "/v1/kv/real?level=local", b"").0 != 200 {
         assert!(Instant::now() < until, "n1 does not catch up");
         watchers = vec![Sse::get(port, &path, &[])];
     }

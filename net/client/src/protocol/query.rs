@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     /// Reads the node's local state, which may not include the caller's last write yet.
-    #[default]
     Local,
-    /// Everything that was committed before the call.
+    /// Everything that was committed before the call. This needs a quorum. It is the default of every protocol, so
+    /// that only a caller that asks for it gets a stale result.
+    #[default]
     Linearizable,
     /// Everything that was committed this many milliseconds before the call. The node responds
     /// locally if it knows that its state is that fresh. Otherwise it contacts the leader first.

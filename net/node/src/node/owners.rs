@@ -22,10 +22,11 @@ pub enum Presence {
     Unreachable,
 }
 
-/// Returns a node's response to `GET /v1/partitions` with this query.
+/// Returns a node's response to `GET /v1/partitions` with this query. The question is what that node believes, so
+/// the read is local.
 pub(crate) async fn listing(node: &Node, owner: &str, query: &str) -> Option<Value> {
     let http = Some(node.peers().seen().remove(owner)?.hello.http).filter(|it| !it.is_empty())?;
-    let path = format!("/v1/partitions?{query}&here=true");
+    let path = format!("/v1/partitions?{query}&here=true&level=local");
     let credential = node.sign_request(&Method::GET, &path).await;
     let why = match node.http.once_as(credential, &http, Method::GET, &path, TIMEOUT).await {
         Ok(response) if response.status.is_success() => return Some(response.json()),

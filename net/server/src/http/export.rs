@@ -29,8 +29,7 @@ pub(super) async fn export(
     query: Result<Query<ExportQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(ExportQuery { level, streams, timeout_ms }) = query?;
-    let (cx, consistency) =
-        (cx.with_timeout(timeout_ms), level.unwrap_or(Level::Linearizable).with(None));
+    let (cx, consistency) = (cx.with_timeout(timeout_ms), super::consistency(level, None));
     let image = service.export(&cx, consistency, streams.unwrap_or(true), STALL_TIMEOUT).await?;
     let kind = [(CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, read_headers(image.applied, image.age), Body::from_stream(image.value)))

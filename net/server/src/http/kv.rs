@@ -5,7 +5,7 @@ use super::intake::{read_body, unescaped};
 use super::once::Idempotent;
 use super::preconditions::preconditions;
 use super::topics::ReadQuery;
-use super::{ApiError, Level, MODIFIED, TTL, hex, number_header, read_headers, unhex};
+use super::{ApiError, Level, MODIFIED, TTL, consistency, hex, number_header, read_headers, unhex};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
@@ -39,8 +39,7 @@ pub(super) struct ListQuery {
     /// In place of `after`: `next_hex` of the previous page.
     after_hex: Option<String>,
     limit: Option<usize>,
-    #[serde(default)]
-    level: Level,
+    level: Option<Level>,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -146,7 +145,7 @@ pub(super) async fn list(
     let (cx, values) = (cx.with_timeout(query.timeout_ms), query.values);
     let list = ListKeys { prefix: query.prefix, after, limit: query.limit, values };
     let Read { value: page, applied, age } =
-        service.list_keys(&cx, list, query.level.with(query.max_age_ms)).await?;
+        service.list_keys(&cx, list, consistency(query.level, query.max_age_ms)).await?;
     let next = page.keys.last().map(|(key, _)| key).filter(|_| page.more);
     let body = Keys {
         applied,

@@ -4,7 +4,7 @@ use super::guard::Authenticated;
 use super::intake::json_of;
 use super::kv::DeleteQuery;
 use super::topics::ReadQuery;
-use super::{ApiError, Level, read_json};
+use super::{ApiError, Level, consistency, read_json};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -23,8 +23,7 @@ pub(super) struct LinksQuery {
     parent: Option<String>,
     after: Option<String>,
     limit: Option<usize>,
-    #[serde(default)]
-    level: Level,
+    level: Option<Level>,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -49,7 +48,9 @@ pub(super) async fn list(
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(LinksQuery { parent, after, limit, level, max_age_ms, timeout_ms }) = query?;
     let cx = cx.with_timeout(timeout_ms);
-    Ok(read_json(service.list_links(&cx, parent, after, limit, level.with(max_age_ms)).await?))
+    Ok(read_json(
+        service.list_links(&cx, parent, after, limit, consistency(level, max_age_ms)).await?,
+    ))
 }
 
 pub(super) async fn read(

@@ -6,8 +6,8 @@
 //! receives the request.
 //!
 //! Every read returns `Holdfast-Applied`, the index of the state that it read, and
-//! `Holdfast-Age-Ms`, a bound on its staleness. `?level=linearizable` confirms leadership first.
-//! `?timeout_ms=` limits a write or a linearizable read.
+//! `Holdfast-Age-Ms`, a bound on its staleness. A read is linearizable unless it has `?level=local`
+//! or `?max_age_ms=`. `?timeout_ms=` limits a write or a linearizable read.
 
 mod alter;
 mod batch;
@@ -89,24 +89,22 @@ pub fn router(node: Arc<Node>) -> Router {
 }
 
 /// How fresh a read must be.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(Copy, Clone, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum Level {
     /// What this node has applied.
-    #[default]
     Local,
     /// Everything that was committed before the call.
     Linearizable,
 }
 
-impl Level {
-    /// The consistency that `?level=` and `?max_age_ms=` ask for together.
-    const fn with(self, max_age_ms: Option<u64>) -> Consistency {
-        match (self, max_age_ms) {
-            (Self::Linearizable, _) => Consistency::Linearizable,
-            (Self::Local, Some(max)) => Consistency::MaxAgeMs(max),
-            (Self::Local, None) => Consistency::Local,
-        }
+/// The consistency that `?level=` and `?max_age_ms=` ask for together.
+fn consistency(level: Option<Level>, max_age_ms: Option<u64>) -> Consistency {
+    match (level, max_age_ms) {
+        (None, None) => Consistency::default(),
+        (Some(Level::Linearizable), _) => Consistency::Linearizable,
+        (None | Some(Level::Local), Some(max)) => Consistency::MaxAgeMs(max),
+        (Some(Level::Local), None) => Consistency::Local,
     }
 }
 

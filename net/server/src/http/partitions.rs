@@ -3,7 +3,7 @@
 use super::ApiError;
 use super::guard::Authenticated;
 use super::relay::{progress, relay, routed};
-use super::{Level, read_json};
+use super::{Level, consistency, read_json};
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -30,8 +30,7 @@ pub(super) struct ListQuery {
     here: bool,
     after: Option<String>,
     limit: Option<usize>,
-    #[serde(default)]
-    level: Level,
+    level: Option<Level>,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -96,7 +95,7 @@ pub(super) async fn list(
     let after = after.as_deref().map(partition).transpose()?;
     let (cx, list) =
         (cx.with_timeout(timeout_ms), ListPartitions { topic, node, moving, here, after, limit });
-    Ok(read_json(service.partitions(&cx, list, level.with(max_age_ms)).await?))
+    Ok(read_json(service.partitions(&cx, list, consistency(level, max_age_ms)).await?))
 }
 
 pub(super) async fn change(

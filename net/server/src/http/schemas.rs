@@ -29,8 +29,7 @@ pub(super) struct SchemasQuery {
     /// Continue after this version, which is `next` of the previous page.
     after: Option<u32>,
     limit: Option<usize>,
-    #[serde(default)]
-    level: super::Level,
+    level: Option<super::Level>,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -59,7 +58,8 @@ pub(super) async fn list(
     query: Result<Query<SchemasQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(name), Query(query)) = (path?, query?);
-    let (cx, consistency) = (cx.with_timeout(query.timeout_ms), query.level.with(query.max_age_ms));
+    let cx = cx.with_timeout(query.timeout_ms);
+    let consistency = super::consistency(query.level, query.max_age_ms);
     Ok(read_json(service.list_schemas(&cx, name, query.after, query.limit, consistency).await?))
 }
 

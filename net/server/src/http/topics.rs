@@ -5,7 +5,7 @@ use super::intake::json_body;
 use super::kv::DeleteQuery;
 use super::once::Idempotent;
 use super::preconditions::{TagNamesOnly, preconditions};
-use super::{ApiError, Level, read_json};
+use super::{ApiError, Level, consistency, read_json};
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -25,8 +25,7 @@ use serde::Deserialize;
 pub(super) struct ListQuery {
     after: Option<String>,
     limit: Option<usize>,
-    #[serde(default)]
-    level: Level,
+    level: Option<Level>,
     max_age_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
@@ -34,8 +33,7 @@ pub(super) struct ListQuery {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReadQuery {
-    #[serde(default)]
-    pub(super) level: Level,
+    pub(super) level: Option<Level>,
     pub(super) max_age_ms: Option<u64>,
     pub(super) timeout_ms: Option<u64>,
 }
@@ -52,7 +50,7 @@ pub(super) struct CreateQuery {
 impl ReadQuery {
     /// The context with the timeout of this query, and the consistency that it asks for.
     pub(super) fn apply(&self, cx: Context) -> (Context, Consistency) {
-        (cx.with_timeout(self.timeout_ms), self.level.with(self.max_age_ms))
+        (cx.with_timeout(self.timeout_ms), consistency(self.level, self.max_age_ms))
     }
 }
 
@@ -63,7 +61,7 @@ pub(super) async fn list(
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(ListQuery { after, limit, level, max_age_ms, timeout_ms }) = query?;
     let cx = cx.with_timeout(timeout_ms);
-    Ok(read_json(service.list_topics(&cx, after, limit, level.with(max_age_ms)).await?))
+    Ok(read_json(service.list_topics(&cx, after, limit, consistency(level, max_age_ms)).await?))
 }
 
 pub(super) async fn create(

@@ -1,13 +1,14 @@
 //! `/v1/users`, `/v1/roles`, `/v1/tokens`, `/v1/access` and `/v1/whoami`.
 
-use super::ApiError;
 use super::guard::Authenticated;
 use super::guard::Detail;
 use super::intake::json_body;
 use super::preconditions::preconditions;
+use super::topics::ReadQuery;
+use super::{ApiError, read_json};
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -15,7 +16,7 @@ use holdfast_node::auth::grants::Grant;
 use holdfast_node::auth::records::Strangers;
 use holdfast_service::Service;
 use holdfast_service::users::Identity;
-use holdfast_service::users::responses::{self, Roles, TokenRevoked, Tokens, UserRemoved, Users};
+use holdfast_service::users::responses::{self, TokenRevoked, UserRemoved};
 use holdfast_service::users::{NewUser, unique};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -116,8 +117,10 @@ pub(super) async fn whoami(
 pub(super) async fn list(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
-) -> Result<Json<Users>, ApiError> {
-    Ok(Json(service.users(&cx).await?))
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (cx, consistency) = query?.apply(cx);
+    Ok(read_json(service.users(&cx, consistency).await?))
 }
 
 pub(super) async fn add(
@@ -172,8 +175,10 @@ pub(super) async fn roles_of(
 pub(super) async fn roles(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
-) -> Result<Json<Roles>, ApiError> {
-    Ok(Json(service.roles(&cx).await?))
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (cx, consistency) = query?.apply(cx);
+    Ok(read_json(service.roles(&cx, consistency).await?))
 }
 
 pub(super) async fn set_role(
@@ -201,8 +206,10 @@ pub(super) async fn remove_role(
 pub(super) async fn tokens(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
-) -> Result<Json<Tokens>, ApiError> {
-    Ok(Json(service.tokens(&cx).await?))
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (cx, consistency) = query?.apply(cx);
+    Ok(read_json(service.tokens(&cx, consistency).await?))
 }
 
 pub(super) async fn add_token(

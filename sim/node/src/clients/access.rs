@@ -17,7 +17,7 @@ use crate::world::{MILLISECOND, World};
 use holdfast_node::auth::caller::Origin;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::users::NewUser;
-use holdfast_service::{Context, Need, Service};
+use holdfast_service::{Consistency, Context, Need, Service};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
@@ -261,9 +261,9 @@ impl Call for Access {
         let secret = password.clone().unwrap_or_default();
         Ok(match self.method {
             Method::Whoami => select(&json(&service.whoami(cx)?), "user administrator grants"),
-            Method::Users => json(&service.users(cx).await?),
-            Method::Roles => json(&service.roles(cx).await?),
-            Method::Tokens => json(&service.tokens(cx).await?),
+            Method::Users => json(&service.users(cx, Consistency::default()).await?.value),
+            Method::Roles => json(&service.roles(cx, Consistency::default()).await?.value),
+            Method::Tokens => json(&service.tokens(cx, Consistency::default()).await?.value),
             Method::AddUser => {
                 json(&service.add_user(cx, NewUser { name, password, roles, administrator }).await?)
             }

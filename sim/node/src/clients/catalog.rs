@@ -76,7 +76,7 @@ impl Call for Query {
             Self {
                 method: Method::of(slot),
                 name,
-                level: request.level,
+                level: request.sent_level(),
                 limit: oracle::limit(slot),
                 after: draw.maybe("continues", 350, |draw| (draw.name(), number)),
                 version: slot.pick("version", &["latest", "latest", "1", "1", "2", "0", "-1"]),

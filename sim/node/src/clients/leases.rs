@@ -213,7 +213,7 @@ impl Lease {
     /// The call that the registered broker would make.
     fn of_holder(request: &Request, method: Method, node: &'static str) -> Self {
         let log = &request.world.ledger.borrow().metadata;
-        let (at, level) = (At::start(request, log), request.level);
+        let (at, level) = (At::start(request, log), request.sent_level());
         let registration = select(at.record(RECORD, node), "instance address build lease_ms");
         Self { method, node, fence: at.version(RECORD, node).unwrap_or(0), level, registration }
     }

@@ -337,7 +337,7 @@ async fn exchange(
                 let requests = group.iter_mut().zip(&mut ids).map(|((ask, request), id)| {
                     *request = renewed(request);
                     let within_ms = u32::try_from(request.timeout_ms).unwrap_or(0);
-                    protocol::Request { id, within_ms, request: ask.body(request.level) }
+                    protocol::Request { id, within_ms, request: ask.body(request.sent_level()) }
                 });
                 pipeline.submit(clock::now(), requests.collect()).await;
             }

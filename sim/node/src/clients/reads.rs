@@ -163,7 +163,7 @@ async fn read<T: 'static>(
 }
 
 async fn list(request: &Request, listing: Listing) -> Result<(), String> {
-    let (Listing { prefix, after, limit, values }, level) = (listing.clone(), request.level);
+    let (Listing { prefix, after, limit, values }, level) = (listing.clone(), request.sent_level());
     let list = ListKeys { prefix: prefix.to_owned(), after, limit, values };
     let list =
         async move |service: &Service, cx: Context| service.list_keys(&cx, list, level).await;
@@ -176,7 +176,7 @@ async fn list(request: &Request, listing: Listing) -> Result<(), String> {
 }
 
 async fn get(request: &Request, key: Bytes) -> Result<(), String> {
-    let (world, sent, level) = (&request.world, key.clone(), request.level);
+    let (world, sent, level) = (&request.world, key.clone(), request.sent_level());
     let get = async move |service: &Service, cx: Context| {
         or_missing(service.get(&cx, &sent, level).await)
     };

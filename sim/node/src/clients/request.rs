@@ -109,7 +109,7 @@ pub(crate) struct Request {
     pub(crate) machine: usize,
     pub(crate) caller: Caller,
     pub(crate) need: Need,
-    /// The consistency level, if it is a read.
+    /// The consistency that the checkers demand, if it is a read.
     pub(crate) level: Consistency,
     pub(crate) key: Option<String>,
     /// The idempotency key may have been used for another request.
@@ -180,6 +180,15 @@ impl Request {
             },
             timeout_ms: Self::timeout_ms(slot),
             ..Self::by_owner(world, machine, need)
+        }
+    }
+
+    /// The level that the client sends. One that needs a linearizable read relies on the default, so the checkers
+    /// fail if the default is weaker.
+    pub(crate) fn sent_level(&self) -> Consistency {
+        match self.level {
+            Consistency::Linearizable => Consistency::default(),
+            weaker => weaker,
         }
     }
 

@@ -6,10 +6,20 @@ use holdfast_node::auth::grants::Access;
 use holdfast_service::{BARRIER_TIMEOUT, Need, RENEWAL_CONTACT_TIMEOUT, Service};
 use std::time::Duration;
 
+const WITHOUT_LEVEL: [&str; 7] = [
+    "/v1/watch",
+    "/v1/whoami",
+    "/v1/nodes",
+    "/v1/nodes/{name}/drain",
+    "/v1/rebalance",
+    "/v1/repair",
+    "/v1/repair/copies",
+];
+
 /// The need of an HTTP request. A route that is not named here is classified by its method and its right.
 pub(super) fn need_of(route: &Route, query: &str) -> Need {
     let has = |wanted: &str| query.split('&').any(|part| part.starts_with(wanted));
-    let linearizable_by_default = !has("level=local");
+    let is_local = has("level=local") && !has("max_age_ms=");
     match (route.path, route.right) {
         ("/" | "/v1/status" | "/v1/next-step" | "/v1/members", _) if route.method.is_safe() => {
             Need::LastKnown
@@ -18,17 +28,16 @@ pub(super) fn need_of(route: &Route, query: &str) -> Need {
         ("/v1/confirm" | "/v1/topics/{name}/schemas/{version}/check", _) => Need::Read,
         // A barrier in the streams group says nothing about the group that stores the users.
         (path, _) if route.method.is_safe() && path.starts_with("/v1/streams") => {
-            if linearizable_by_default && !has("max_age_ms=") {
-                Need::Recent
-            } else {
+            if is_local {
                 Need::LocalRead
+            } else {
+                Need::Recent
             }
         }
-        ("/v1/export", _) if linearizable_by_default => Need::Read,
-        _ if route.method.is_safe() => match has("level=linearizable") || has("max_age_ms=") {
-            true => Need::Read,
-            false => Need::LocalRead,
-        },
+        // These take no level, so they do not wait for a node that has yet to catch up.
+        (path, _) if route.method.is_safe() && WITHOUT_LEVEL.contains(&path) => Need::LocalRead,
+        _ if route.method.is_safe() && is_local => Need::LocalRead,
+        _ if route.method.is_safe() => Need::Read,
         // A member that has just removed itself can pass no barrier, and must still report the result.
         ("/v1/members/{name}/{verb}", _) => Need::Recent,
         (_, Right::Administrator | Right::User | Right::Cluster(Access::Admin)) => Need::Current,

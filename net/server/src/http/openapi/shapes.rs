@@ -172,9 +172,9 @@ fn of_others(route: &Route) -> Option<Shape> {
             json::<service::members::MembersChanged>().at(MEMBER).query::<members::MembersQuery>()
         }
         (_, path) if moves(path) => return placement(route),
-        ("GET", "/v1/users") => json::<responses::Users>(),
-        ("GET", "/v1/roles") => json::<responses::Roles>(),
-        ("GET", "/v1/tokens") => json::<responses::Tokens>(),
+        ("GET", "/v1/users") => json::<responses::Users>().query::<topics::ReadQuery>(),
+        ("GET", "/v1/roles") => json::<responses::Roles>().query::<topics::ReadQuery>(),
+        ("GET", "/v1/tokens") => json::<responses::Tokens>().query::<topics::ReadQuery>(),
         (_, "/v1/users/{name}" | "/v1/users/{name}/password" | "/v1/users/{name}/roles")
         | (_, "/v1/roles/{name}" | "/v1/tokens" | "/v1/tokens/{id}" | "/v1/access") => {
             return access(route);
@@ -397,8 +397,10 @@ fn access(route: &Route) -> Option<Shape> {
 /// Describes the parameters that many routes share.
 pub(super) fn common(parameter: &str) -> &'static str {
     match parameter {
-        "level" => "Read consistency: `linearizable` includes every write acknowledged earlier",
-        "max_age_ms" => "Maximum staleness of a local read, in milliseconds",
+        "level" => {
+            "`linearizable`, the default, includes every write acknowledged earlier. `local` needs no quorum, and may be stale"
+        }
+        "max_age_ms" => "Accept a state that is at most this many milliseconds stale",
         "timeout_ms" => "Timeout in milliseconds: 10,000 by default, capped at 300,000",
         "after" => "Start after this name: the `next` field of the previous page",
         "limit" => "Maximum number of items in the response, capped at 1,000",

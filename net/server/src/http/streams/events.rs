@@ -1,13 +1,13 @@
 //! `/v1/streams/{name}/events` and the cursors of consumers.
 
-use super::{Named, StreamQuery, Waited, linearizable, target};
+use super::{Named, StreamQuery, Waited, target};
 use crate::http::batch::large_json;
 use crate::http::guard::Authenticated;
 use crate::http::intake::{json_of, object};
 use crate::http::kv::value_of;
 use crate::http::once::Idempotent;
 use crate::http::relay::progress;
-use crate::http::{APPLIED, ApiError, Level, number_header};
+use crate::http::{APPLIED, ApiError, Level, consistency, number_header};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -56,8 +56,7 @@ pub(in crate::http) struct EventsQuery {
     limit: Option<usize>,
     /// If there is no event, wait this many milliseconds for one, up to 60,000
     wait_ms: Option<u64>,
-    #[serde(default = "linearizable")]
-    level: Level,
+    level: Option<Level>,
     timeout_ms: Option<u64>,
 }
 
@@ -108,7 +107,7 @@ pub(in crate::http) async fn read(
         history,
         limit,
         wait_ms,
-        level: level.with(None),
+        level: consistency(level, None),
     };
     let (applied, page) = service.read_events(&cx.with_timeout(timeout_ms), name, read).await?;
     Ok(([number_header(APPLIED, applied)], Json(page)))

@@ -8,7 +8,7 @@ use super::intake::json_of;
 use super::kv::DeleteQuery;
 use super::once::Idempotent;
 use super::preconditions::preconditions;
-use super::{APPLIED, ApiError, Level, number_header};
+use super::{APPLIED, ApiError, Level, consistency, number_header};
 use crate::http::guard::Authenticated;
 use axum::Json;
 use axum::body::Body;
@@ -86,15 +86,10 @@ pub(super) struct WriteQuery {
     timeout_ms: Option<u64>,
 }
 
-const fn linearizable() -> Level {
-    Level::Linearizable
-}
-
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReadQuery {
-    #[serde(default = "linearizable")]
-    level: Level,
+    level: Option<Level>,
     timeout_ms: Option<u64>,
 }
 
@@ -103,8 +98,7 @@ pub(super) struct ReadQuery {
 pub(super) struct ListQuery {
     after: Option<String>,
     limit: Option<usize>,
-    #[serde(default = "linearizable")]
-    level: Level,
+    level: Option<Level>,
     timeout_ms: Option<u64>,
 }
 
@@ -172,7 +166,7 @@ pub(super) async fn describe(
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(name), Query(ReadQuery { level, timeout_ms })) = (path?, query?);
     let (applied, stream) =
-        service.stream(&cx.with_timeout(timeout_ms), name, level.with(None)).await?;
+        service.stream(&cx.with_timeout(timeout_ms), name, consistency(level, None)).await?;
     Ok(([number_header(APPLIED, applied)], Json(stream)))
 }
 
@@ -182,8 +176,9 @@ pub(super) async fn list(
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(ListQuery { after, limit, level, timeout_ms }) = query?;
-    let page =
-        service.streams(&cx.with_timeout(timeout_ms), after, limit, level.with(None)).await?;
+    let page = service
+        .streams(&cx.with_timeout(timeout_ms), after, limit, consistency(level, None))
+        .await?;
     Ok(([number_header(APPLIED, page.applied)], Json(page)))
 }
 
