@@ -1,7 +1,7 @@
 //! `holdfast kv import-etcd`.
 
 use crate::common::history::{base64, dump, import, put, record};
-use crate::common::{Dev, Testbed, done, http, stderr, stdout};
+use crate::common::{Dev, Testbed, done, fed, http, stderr, stdout, text};
 use serde_json::{Value, json};
 
 #[test]
@@ -75,4 +75,26 @@ fn revisions_continue_above_those_of_the_dump() {
         let read = post("/v3/kv/range", json!({ "key": key, "revision": revision }));
         assert!(read.contains(if is_ours { "kvs" } else { "compacted" }), "{read}");
     }
+}
+
+#[test]
+fn an_import_that_cannot_raise_the_revision_fails_and_writes_nothing() {
+    let _testbed = Testbed::start();
+    let (dir, dev) = Dev::temporary(1, &[]);
+    let data = dir.path().join("n1");
+    let owner = |line: &str| {
+        let args = Vec::from_iter(line.split(' ').chain(["--data-dir", text(&data)]));
+        done(&fed(dir.path(), &args, ""))
+    };
+    owner("user add root --admin --no-password");
+    owner("role set all --grant write:keys:*");
+    owner("user add app --role all --no-password");
+    let token = dir.path().join("token");
+    std::fs::write(&token, owner("token add app")).expect("written");
+    let as_app = ["--token-file", text(&token)];
+    let input = json!({ "header": { "revision": 500_000 }, "kvs": [{ "key": base64("a") }] });
+    let output = import(dir.path(), &dev.url(0), &as_app, &input.to_string());
+    assert_eq!(output.status.code(), Some(1), "{}", stdout(&output));
+    assert!(stderr(&output).contains("as an administrator"), "{}", stderr(&output));
+    assert_eq!(dev.must(&[&["kv", "list"], &as_app[..]].concat()).trim(), "no keys");
 }

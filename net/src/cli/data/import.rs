@@ -35,9 +35,9 @@ pub(in super::super) struct ImportArgs {
     /// Count the keys that would be imported, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Fail if revisions cannot continue above those of etcd [default: warn]
-    #[arg(long)]
-    strict: bool,
+    /// Fail if revisions cannot continue above those of etcd. This is the default
+    #[arg(long = "strict")]
+    _strict: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -144,7 +144,8 @@ async fn copy(args: &ImportArgs, counts: &mut Counts) -> Result<(), Failure> {
     Ok(())
 }
 
-/// That takes an administrator, and every member must support it.
+/// That takes an administrator, and every member must support it. Otherwise the import must fail, because a watch that
+/// resumed at a revision of etcd would miss every write below it.
 async fn skip_revisions(args: &ImportArgs, last: u64) -> Result<(), Failure> {
     let path = format!("/v1/cluster/etcd?after_revision={last}");
     let request = Ask { method: Method::POST, path: &path, body: bytes::Bytes::new() };
@@ -152,11 +153,10 @@ async fn skip_revisions(args: &ImportArgs, last: u64) -> Result<(), Failure> {
         return Ok(());
     };
     failure.message = format!("revisions cannot continue above {last}: {}", failure.message);
-    if args.strict || failure.status != 1 {
-        return Err(failure);
+    if failure.status == 1 {
+        failure.message += "; run the import as an administrator, after all members are upgraded";
     }
-    say(format_args!("{failure}; restart every client, so that none keeps a revision of etcd"));
-    Ok(())
+    Err(failure)
 }
 
 fn read(file: &Path, records: &mpsc::Sender<Item>) -> Result<(), Failure> {
