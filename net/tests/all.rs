@@ -42,6 +42,7 @@ mod lagging;
 mod lease_rights;
 mod levels;
 mod links;
+mod listings;
 mod logins;
 mod members;
 mod monitoring;

@@ -32,7 +32,7 @@ fn the_values_of_a_prefix_are_read_in_bounded_pages() {
     let expected: Vec<_> = (0..1001).map(|n| format!("app/{n:04}\tv{n}")).collect();
     assert_eq!(text.lines().collect::<Vec<_>>(), expected);
 
-    let (_, page) = call(dev.http, "GET", "/v1/kv?prefix=big/&values=true", &[]);
+    let (_, page) = call(dev.http, "GET", "/v1/kv?prefix=big/&values=true&limit=1000", &[]);
     assert_eq!(
         (page["keys"].as_array().map(Vec::len), &page["next"]),
         (Some(16), &json!("big/25"))

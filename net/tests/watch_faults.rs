@@ -3,7 +3,7 @@
 use crate::common::watches::{Sse, put};
 use crate::common::{
     Cluster, InFlight, Process, Testbed, binary, done, eventually, fed, holdfast, http_with, lone,
-    send_raw, single, text, wait_for_owner,
+    send_raw, single, stderr, text, wait_for_owner,
 };
 use serde_json::{Value, json};
 
@@ -47,6 +47,51 @@ fn a_position_from_before_a_recovery_or_import_is_rejected() {
         let bare = Sse::watch(port, "", &[&format!("Last-Event-ID: {}", last - 1)]).news();
         assert_eq!(bare.data["index"], last, "a bare index still works");
     }
+}
+
+#[test]
+fn a_stream_version_from_before_an_import_is_rejected() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let run = |port: u16, line: &str| {
+        let endpoint = format!("127.0.0.1:{port}");
+        holdfast(&Vec::from_iter(line.split(' ').chain(["--endpoint", &endpoint])))
+    };
+    let last_event = |port, line| -> Value {
+        let events = done(&run(port, line));
+        serde_json::from_str(events.lines().last().expect("an event")).expect("JSON")
+    };
+    let history_of = |event: Value| event["history"].as_str().expect("a history").to_owned();
+    let (node, port) = single(&dir.path().join("old"), &[]);
+    done(&run(port, "stream create s"));
+    done(&run(port, "stream append s kept"));
+    done(&run(port, &format!("export {}", text(&image))));
+    done(&run(port, "stream append s lost"));
+    let old = history_of(last_event(port, "stream read s --after 1 --json"));
+    drop(node);
+
+    let new = dir.path().join("new");
+    done(&holdfast(&["import", text(&image), "--name", "n1", "--data-dir", text(&new)]));
+    let (_node, port) = lone(&new);
+    done(&run(port, "stream append s second third"));
+    let (status, body) = http_with(port, "GET", "/v1/streams/s/events?after=2", &[], b"");
+    assert!(status == 410 && body.contains("history_changed"), "{status} {body}");
+    let resumptions = ["stream read s --after 2", "stream ack s billing 2"];
+    for line in resumptions {
+        for line in [line.to_owned(), format!("{line} --history {old}")] {
+            let output = run(port, &line);
+            assert_eq!(output.status.code(), Some(1), "{line}");
+            assert!(stderr(&output).contains("history_changed"), "{line}: {}", stderr(&output));
+        }
+    }
+
+    let current = history_of(last_event(port, "stream read s --json"));
+    for line in resumptions {
+        done(&run(port, &format!("{line} --history {current}")));
+    }
+    assert_eq!(done(&run(port, "stream read s --consumer billing --ack")).trim(), "third");
+    assert_eq!(done(&run(port, "stream read s --consumer billing")).trim(), "");
 }
 
 #[test]

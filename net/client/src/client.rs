@@ -213,6 +213,8 @@ impl Client {
     /// Reads one page of the keys that start with `prefix` and sort after `after`. A page has at
     /// most `limit` keys, at most 1000, and fewer if values are large. An empty page is the last.
     ///
+    /// Each page shows a state of its own. [`Client::list`] reads all keys from one state.
+    ///
     /// # Errors
     /// As [`Client::get`].
     pub async fn keys(

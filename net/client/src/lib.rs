@@ -16,6 +16,7 @@ mod client;
 mod endpoint;
 mod lease;
 mod link;
+pub mod listing;
 mod lock;
 #[doc(hidden)]
 pub mod locking;

@@ -13,8 +13,8 @@
 //! A [`Watch`] reads `GET /v1/watch` from one node. If that node stops, hangs or loses its quorum, the watch
 //! resumes at another node after the last event. It never skips a change: if it cannot resume, it returns an error.
 
-mod connection;
-mod events;
+pub(crate) mod connection;
+pub(crate) mod events;
 mod follower;
 mod position;
 
@@ -88,7 +88,7 @@ impl Client {
     /// Watches the keys that start with `prefix`. The first event is the first change after `after`, or after this
     /// call if that is `None`.
     ///
-    /// To keep a copy of some keys, list them with [`Client::read`] and watch from `Position::from(reading.applied)`.
+    /// To keep a copy of some keys, [list](Client::list) them and watch after the position of the listing.
     ///
     /// # Errors
     /// As [`Watch::next`].

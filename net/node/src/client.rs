@@ -247,16 +247,22 @@ impl Client {
     ) -> Result<Answer, ClientError> {
         let prefixed = format!("{}{path}", self.prefix);
         let response = self.exchange(method.clone(), &prefixed, body.clone(), within).await?;
-        // No proxy stripped the prefix, so the node found no route and did nothing. Retry without
-        // the prefix.
+        if !self.drop_unused_prefix(&response) {
+            return Ok(response);
+        }
+        self.exchange(method, path, body, within).await
+    }
+
+    /// Returns true if no proxy stripped the prefix. The node then found no route and did nothing, so the request
+    /// must be sent again without the prefix.
+    fn drop_unused_prefix(&mut self, response: &Answer) -> bool {
         let is_unproxied = response.status == StatusCode::NOT_FOUND
             && !self.prefix.is_empty()
             && response.json()["code"] == "no_such_route";
-        if !is_unproxied {
-            return Ok(response);
+        if is_unproxied {
+            self.prefix.clear();
         }
-        self.prefix.clear();
-        self.exchange(method, path, body, within).await
+        is_unproxied
     }
 
     /// Sends a `GET`, and passes the body to `take` as it arrives. An error response is returned in
@@ -270,6 +276,20 @@ impl Client {
         path: &str,
         idle_timeout: Duration,
         mut take: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<Result<Option<Answer>, ClientError>, E> {
+        match self.download_once(path, idle_timeout, &mut take).await? {
+            Ok(Some(response)) if self.drop_unused_prefix(&response) => {
+                self.download_once(path, idle_timeout, &mut take).await
+            }
+            other => Ok(other),
+        }
+    }
+
+    async fn download_once<E>(
+        &mut self,
+        path: &str,
+        idle_timeout: Duration,
+        take: &mut impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<Result<Option<Answer>, ClientError>, E> {
         let endpoint = self.endpoint.clone();
         let no_answer = |why: String| ClientError::NoAnswer { endpoint: endpoint.clone(), why };

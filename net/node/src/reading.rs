@@ -4,10 +4,10 @@
 
 use crate::error::Error;
 use holdfast_env as env;
-use holdfast_fsm::{View, caching_rows, without_file};
+use holdfast_fsm::{ReadError, View, caching_rows, without_file};
 use std::ops::Deref;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Threads for client sockets and additional groups. The transport and group 0 have their own.
 pub const IO_THREADS: usize = 4;
@@ -19,11 +19,17 @@ pub(crate) struct ReadLimits {
     blocking: Arc<Semaphore>,
     /// Scans, each of which can hold 64 MiB.
     scans: Arc<Semaphore>,
+    /// Listings of several pages, each of which holds a page and a pinned state.
+    listings: Arc<Semaphore>,
 }
 
 impl ReadLimits {
     pub(crate) fn new() -> Self {
-        Self { blocking: Arc::new(Semaphore::new(8)), scans: Arc::new(Semaphore::new(4)) }
+        Self {
+            blocking: Arc::new(Semaphore::new(8)),
+            scans: Arc::new(Semaphore::new(4)),
+            listings: Arc::new(Semaphore::new(32)),
+        }
     }
 }
 
@@ -32,6 +38,18 @@ impl ReadLimits {
 pub struct Reader {
     pub(crate) view: View,
     pub(crate) limits: Arc<ReadLimits>,
+}
+
+impl Reader {
+    /// A reader that stays at the current state. See [`View::pinned`].
+    pub fn pinned(&self) -> Result<Self, ReadError> {
+        Ok(Self { view: self.view.pinned()?, limits: Arc::clone(&self.limits) })
+    }
+
+    /// The permit to send a listing of several pages.
+    pub fn listing_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
+        Arc::clone(&self.limits.listings).try_acquire_owned().map_err(|_| Error::busy())
+    }
 }
 
 impl Deref for Reader {

@@ -1,5 +1,6 @@
 //! The authenticated caller of a request, with the request's timeout and idempotency key.
 
+use super::Age;
 use super::Service;
 use super::freshness::{self, Need, access_changes};
 use super::idempotency::IdempotencyKey;
@@ -11,7 +12,8 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store;
-use std::sync::Arc;
+use holdfast_node::store::Reader;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How often a long-running response checks its credentials again, because tokens expire.
@@ -51,6 +53,8 @@ pub struct Context {
     /// An [`AuditRecord`] covers the request.
     is_audited: bool,
     pub(super) key: IdempotencyKey,
+    /// Set for a listing. Its first read stores the state from which all its pages are read.
+    pub(super) pinned: Option<Arc<OnceLock<(Reader, Age)>>>,
 }
 
 impl Context {
@@ -78,6 +82,7 @@ impl Context {
             checked_at,
             timeout_ms: None,
             is_audited: false,
+            pinned: None,
             key,
         })
     }

@@ -17,6 +17,7 @@ use serde::Serialize;
 use std::sync::Arc;
 
 /// Which partitions to list.
+#[derive(Clone)]
 pub struct ListPartitions {
     pub topic: Option<String>,
     /// Only partitions that this node owns, or that are moving to it.

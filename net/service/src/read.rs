@@ -117,12 +117,39 @@ pub(crate) async fn view_for(
     cx: &Context,
     consistency: Consistency,
 ) -> Result<(Reader, Age), Error> {
-    view(node, consistency, cx.timeout_ms()).await.map_err(|mut why| {
+    cx.one_state(view(node, consistency, cx.timeout_ms())).await.map_err(|mut why| {
         if why.kind == Kind::Unavailable && open_view(node, false).is_ok() {
             why.message.push_str(LOCAL_READ_REMEDY);
         }
         why
     })
+}
+
+impl Context {
+    /// Makes all reads with this context and its clones see the state of the first one.
+    pub fn for_listing(mut self) -> Self {
+        self.pinned = Some(Arc::default());
+        self
+    }
+
+    /// The state of a listing whose first page was read.
+    pub fn pinned_view(&self) -> Option<&Reader> {
+        Some(&self.pinned.as_ref()?.get()?.0)
+    }
+
+    /// Returns the state of this listing. Only its first page, and a read that is no listing, run `open`.
+    pub(super) async fn one_state(
+        &self,
+        open: impl Future<Output = Result<(Reader, Age), Error>>,
+    ) -> Result<(Reader, Age), Error> {
+        if let Some(state) = self.pinned.as_ref().and_then(|pinned| pinned.get()) {
+            return Ok(state.clone());
+        }
+        let (view, age) = open.await?;
+        let Some(pinned) = &self.pinned else { return Ok((view, age)) };
+        let view = view.pinned()?;
+        Ok(pinned.get_or_init(|| (view, age)).clone())
+    }
 }
 
 impl Service {

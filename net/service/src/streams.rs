@@ -2,10 +2,11 @@
 
 mod calls;
 pub mod events;
+mod history;
 mod quorum;
 
 use super::read::{PAGE, filtered_page};
-use super::{Consistency, page_size};
+use super::{Age, Consistency, page_size};
 use super::{Context, Need, Service};
 use calls::{GroupRequest, broken, done, not_found};
 use holdfast_fsm::records::Stream;
@@ -308,7 +309,11 @@ impl Service {
         let (node, timeout_ms) = (&*self.node, cx.timeout_ms());
         let (group_request, mut page) = (GroupRequest::new(node, timeout_ms), Streams::default());
         if let Some(group) = group_request.group().await? {
-            group_request.fresh(&group, level).await?;
+            let open = async {
+                group_request.fresh(&group, level).await?;
+                Ok((node.reader_of(group.view()), Age(None)))
+            };
+            let (view, _) = cx.one_state(open).await?;
             let caller = Arc::clone(caller);
             let read = move |view: &View| {
                 let scan = |after: Option<&str>| view.streams(after, PAGE);
@@ -317,7 +322,7 @@ impl Service {
                 };
                 filtered_page(after, limit, scan, |(name, _)| name.clone(), may)
             };
-            let found = reading_file(&node.reader_of(group.view()), read).await??;
+            let found = reading_file(&view, read).await??;
             page.applied = found.applied.0;
             page.streams.extend(found.value.into_iter().map(|(name, it)| Listed::of(name, &it)));
             page.next = page.streams.get(limit - 1).map(|last| last.name.clone());

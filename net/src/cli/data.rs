@@ -10,6 +10,7 @@ mod txn;
 mod values;
 
 use super::ask::{Ask, ask, ask_if, expect_success};
+use super::listing::{Layout, Listing};
 use super::show::table;
 use super::watch::watch;
 use super::{ClientArgs, Failure, print_line};
@@ -234,7 +235,8 @@ pub(super) enum KvCommand {
     },
     /// Copy the keys of an etcd cluster, from the output of `etcdctl get "" --prefix -w json`
     ///
-    /// Run `holdfast cluster etcd` and stop the writers first. Revisions, leases and users are not copied.
+    /// Run `holdfast cluster etcd` and stop the writers first. Leases and users are not copied.
+    /// New revisions continue above those of etcd, which needs an administrator.
     /// The import is not atomic; after an interruption, repeat it. etcdctl holds its whole response in
     /// memory, so copy a large store one prefix at a time.
     ///
@@ -316,16 +318,15 @@ pub(super) async fn topic(command: TopicCommand) -> Result<(), Failure> {
             let text = format!("created topic {name}{}", owners_text(&answer.json()));
             done(&client, &answer, &text);
         }
-        TopicCommand::List { only, client, read } => list_topics(&only, &client, &read).await?,
+        TopicCommand::List { only, client, read } => {
+            let topics = Listing::fetch(&client, &read, "/v1/topics").await?;
+            topics.print(&client, "topics", &TOPICS, |topic| only.selects(topic))?;
+        }
         TopicCommand::Describe { name, client, read } => {
             let path = format!("/v1/topics/{}{}", escape(&name), level(&read, '?'));
             let answer = expect_success(ask(&client, Ask::get(&path)).await?)?;
             let topic = answer.json();
-            let text = [
-                topic_table(std::slice::from_ref(&topic)),
-                alter::said(&topic),
-                owners_table(&topic),
-            ];
+            let text = [TOPICS.table_of(&topic), alter::said(&topic), owners_table(&topic)];
             done(&client, &answer, &text.concat());
         }
         TopicCommand::Delete { name, incarnation, client } => {
@@ -366,50 +367,6 @@ async fn confirm_gone(client: &ClientArgs, name: &str, incarnation: u64) -> Resu
     Ok(())
 }
 
-/// The query parameter that selects the page after this one, if there is one.
-fn cursor(page: &Value) -> Option<String> {
-    let parameter =
-        |name: &str, field: &str| Some(format!("&{name}={}", escape(page[field].as_str()?)));
-    parameter("after_hex", "next_hex").or_else(|| parameter("after", "next"))
-}
-
-/// The rows under `what` of all pages of a listing, and the applied index of the last page.
-pub(super) async fn all_pages(
-    client: &ClientArgs,
-    read: &ReadArgs,
-    path: &str,
-    what: &str,
-) -> Result<(Vec<Value>, Value), Failure> {
-    let joint = if path.contains('?') { '&' } else { '?' };
-    let (mut rows, mut after) = (Vec::new(), String::new());
-    loop {
-        let path = format!("{path}{joint}limit=1000{after}{}", level(read, '&'));
-        let page = expect_success(ask(client, Ask::get(&path)).await?)?.json();
-        rows.extend(page[what].as_array().cloned().unwrap_or_default());
-        match cursor(&page) {
-            Some(next) => after = next,
-            None => return Ok((rows, page["applied"].clone())),
-        }
-    }
-}
-
-async fn list_topics(
-    only: &PrefixArgs,
-    client: &ClientArgs,
-    read: &ReadArgs,
-) -> Result<(), Failure> {
-    let (topics, applied) = all_pages(client, read, "/v1/topics", "topics").await?;
-    let topics = only.filter(topics);
-    if client.json {
-        print_line(&json!({ "topics": topics, "applied": applied }).to_string());
-    } else if topics.is_empty() {
-        print_line("no topics");
-    } else {
-        print_line(&topic_table(&topics));
-    }
-    Ok(())
-}
-
 /// A summary of the owners, printed after a new topic's name.
 fn owners_text(topic: &Value) -> String {
     let owners = topic["owners"].as_array().cloned().unwrap_or_default();
@@ -442,21 +399,27 @@ fn owners_table(topic: &Value) -> String {
     format!("\n\n{}", table(&rows))
 }
 
-fn topic_table(topics: &[Value]) -> String {
-    let heads = ["NAME", "PARTITIONS", "RETENTION", "VISIBILITY", "OWNER", "INCARNATION"];
-    let mut rows = vec![heads.map(str::to_owned).to_vec()];
-    for topic in topics {
-        rows.push(vec![
+const TOPICS: Layout = Layout {
+    heads: &["NAME", "PARTITIONS", "RETENTION", "VISIBILITY", "OWNER", "INCARNATION"],
+    cells: |topic| {
+        vec![
             topic["name"].as_str().unwrap_or_default().to_owned(),
             topic["partitions"].to_string(),
             alter::kept(&topic["retention_ms"]),
             topic["visibility"].as_str().unwrap_or("-").to_owned(),
             topic["owner"].as_str().unwrap_or("-").to_owned(),
             topic["incarnation"].to_string(),
-        ]);
-    }
-    table(&rows)
-}
+        ]
+    },
+};
+
+const KEYS: Layout = Layout {
+    heads: &["KEY", "BYTES", "MODIFIED"],
+    cells: |row| {
+        let key = prefix::field(row, "key").unwrap_or_default();
+        vec![key, row["bytes"].to_string(), row["modified"].to_string()]
+    },
+};
 
 pub(super) async fn kv(command: KvCommand) -> Result<(), Failure> {
     match command {
@@ -533,25 +496,12 @@ async fn list_keys(
     read: &ReadArgs,
 ) -> Result<(), Failure> {
     let path = format!("/v1/kv?prefix={}", escape(prefix));
-    let (mut keys, applied) = all_pages(client, read, &path, "keys").await?;
+    let keys = Listing::fetch(client, read, &path).await?;
     // A node lists reserved keys for the prefix `_holdfast`, but a deletion of that prefix leaves them out.
-    if !with_reserved {
-        let is_reserved = |key: &str| key.as_bytes().starts_with(KV_RESERVED);
-        keys.retain(|row| !row["key"].as_str().is_some_and(is_reserved));
-    }
-    if client.json {
-        print_line(&json!({ "keys": keys, "applied": applied }).to_string());
-    } else if keys.is_empty() {
-        print_line("no keys");
-    } else {
-        let mut rows = vec![["KEY", "BYTES", "MODIFIED"].map(str::to_owned).to_vec()];
-        rows.extend(keys.iter().map(|row| {
-            let key = prefix::field(row, "key").unwrap_or_default();
-            vec![key, row["bytes"].to_string(), row["modified"].to_string()]
-        }));
-        print_line(&table(&rows));
-    }
-    Ok(())
+    let is_reserved = |key: &str| key.as_bytes().starts_with(KV_RESERVED);
+    keys.print(client, "keys", &KEYS, |row| {
+        with_reserved || !row["key"].as_str().is_some_and(is_reserved)
+    })
 }
 
 async fn get(key: &[u8], client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {

@@ -3,15 +3,15 @@
 mod separate;
 
 use super::ask::{Ask, ask, expect_success};
-use super::data::{ReadArgs, all_pages, done};
-use super::show::table;
-use super::{ClientArgs, Failure, print_line};
+use super::data::{ReadArgs, done};
+use super::listing::{Layout, Listing};
+use super::{ClientArgs, Failure};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_node::client::escape;
 use holdfast_node::config::duration;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Subcommand)]
 pub(super) enum LinkCommand {
@@ -104,23 +104,19 @@ pub(super) async fn link(command: LinkCommand) -> Result<(), Failure> {
         LinkCommand::List { parent, client, read } => {
             let only = parent.map(|name| format!("?parent={}", escape(&name))).unwrap_or_default();
             let path = format!("/v1/links{only}");
-            let (links, applied) = all_pages(&client, &read, &path, "links").await?;
-            print_line(&match client.json {
-                true => json!({ "links": links, "applied": applied }).to_string(),
-                false if links.is_empty() => "no links".to_owned(),
-                false => link_table(&links),
-            });
+            Listing::fetch(&client, &read, &path)
+                .await?
+                .print(&client, "links", &LINKS, |_| true)?;
         }
     }
     Ok(())
 }
 
-fn link_table(links: &[Value]) -> String {
-    let row = |link: &Value| {
+const LINKS: Layout = Layout {
+    heads: &["CHILD", "PARENT", "ATTACHMENT", "DELAY"],
+    cells: |link| {
         let name = |field: &str| link[field].as_str().unwrap_or_default().to_owned();
         let delay = format!("{} ms", link["delay_ms"]);
         vec![name("child"), name("parent"), link["attachment"].to_string(), delay]
-    };
-    let head = ["CHILD", "PARENT", "ATTACHMENT", "DELAY"].map(str::to_owned).to_vec();
-    table(&[head].into_iter().chain(links.iter().map(row)).collect::<Vec<_>>())
-}
+    },
+};

@@ -25,6 +25,7 @@ mod init;
 mod input;
 mod link;
 mod listen;
+mod listing;
 mod lock;
 mod login;
 mod logs;
@@ -608,9 +609,14 @@ fn print_line(text: &str) {
 
 /// As [`print_line`], of bytes that need not be text.
 fn print_bytes(bytes: &[u8]) {
+    print_parts(&[bytes, b"\n"]);
+}
+
+/// Prints these bytes, and adds no newline.
+fn print_parts(parts: &[&[u8]]) {
     context().has_printed.store(true, Ordering::Relaxed);
     let mut out = process::stdout();
-    let printed = out.write_all(bytes).and_then(|()| out.write_all(b"\n"));
+    let printed = parts.iter().try_for_each(|part| out.write_all(part));
     // Flush now, so that an error on buffered bytes is reported too.
     if let Err(e) = printed.and_then(|()| out.flush()) {
         exit_on_output_error(&e);

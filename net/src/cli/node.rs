@@ -2,7 +2,8 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::cluster::{POLL_TIMEOUT, until_done};
-use super::data::{ReadArgs, all_pages};
+use super::data::ReadArgs;
+use super::listing::Listing;
 use super::show::table;
 use super::{ClientArgs, Failure, note, print_line};
 use clap::{Args, Subcommand};
@@ -127,7 +128,8 @@ pub(super) async fn node(command: NodeCommand) -> Result<(), Failure> {
 /// Forces each partition of a node onto its current disk, which leaves intact ones alone. Returns how many have changed.
 async fn recreate_lost(client: &ClientArgs, name: &str) -> Result<u64, Failure> {
     let path = format!("/v1/partitions?node={}", escape(name));
-    let (rows, _) = all_pages(client, &ReadArgs::NEWEST, &path, "partitions").await?;
+    let mut listing = Listing::fetch(client, &ReadArgs::NEWEST, &path).await?;
+    let rows = listing.rows()?.collect::<Result<Vec<_>, _>>()?;
     let mut count = 0;
     for row in rows.iter().filter(|row| row["node"] == name) {
         let partition = format!("{}/{}", escape(&text(&row["topic"])), row["partition"]);

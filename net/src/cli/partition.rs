@@ -2,15 +2,15 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::cluster::{POLL_TIMEOUT, until_done};
-use super::data::{ReadArgs, all_pages};
+use super::data::ReadArgs;
+use super::listing::{Layout, Listing};
 use super::repair::{self, RepairArgs};
-use super::show::table;
 use super::{ClientArgs, Failure, print_line};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_node::client::escape;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::str::FromStr;
 
 /// A partition as a person names it.
@@ -115,12 +115,8 @@ pub(super) async fn partition(command: PartitionCommand) -> Result<(), Failure> 
             };
             let (topic, node) = (part("topic", topic), part("node", node));
             let path = format!("/v1/partitions?moving={moving}{topic}{node}");
-            let (rows, applied) = all_pages(&client, &read, &path, "partitions").await?;
-            print_line(&match client.json {
-                true => json!({ "partitions": rows, "applied": applied }).to_string(),
-                false if rows.is_empty() => "no partitions".to_owned(),
-                false => shown(&rows),
-            });
+            let partitions = Listing::fetch(&client, &read, &path).await?;
+            partitions.print(&client, "partitions", &PARTITIONS, |_| true)?;
         }
         PartitionCommand::Move { partition, to, lost, client } => {
             let (verb, query) = (partition.path("move"), escape(&to));
@@ -150,15 +146,14 @@ pub(super) async fn partition(command: PartitionCommand) -> Result<(), Failure> 
     Ok(())
 }
 
-fn shown(rows: &[Value]) -> String {
-    let heading = ["PARTITION", "OWNER", "MOVING TO", "PLACED"].map(str::to_owned).to_vec();
-    let row = |row: &Value| {
+const PARTITIONS: Layout = Layout {
+    heads: &["PARTITION", "OWNER", "MOVING TO", "PLACED"],
+    cells: |row| {
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let name = format!("{}/{}", text(&row["topic"]), row["partition"]);
         vec![name, text(&row["node"]), text(&row["moving"]["node"]), row["placed"].to_string()]
-    };
-    table(&std::iter::once(heading).chain(rows.iter().map(row)).collect::<Vec<_>>())
-}
+    },
+};
 
 #[cfg(test)]
 mod tests {

@@ -1,15 +1,14 @@
 //! `holdfast schema`.
 
 use super::ask::{Ask, ask, ask_if, expect_success};
-use super::data::{ReadArgs, all_pages, done, level, shown};
-use super::show::table;
+use super::data::{ReadArgs, done, level, shown};
+use super::listing::{Layout, Listing};
 use super::{ClientArgs, Failure, input, print_line};
 use bytes::Bytes;
 use clap::Subcommand;
 use holdfast_node::client::escape;
 use hyper::Method;
 use hyper::header::HeaderValue;
-use serde_json::json;
 use std::path::{Path, PathBuf};
 
 /// As much as a node reads of a document.
@@ -130,16 +129,10 @@ pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {
 
 async fn list(topic: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
     let path = format!("/v1/topics/{}/schemas", escape(topic));
-    let (schemas, applied) = all_pages(client, read, &path, "schemas").await?;
-    if client.json {
-        print_line(&json!({ "schemas": schemas, "applied": applied }).to_string());
-    } else if schemas.is_empty() {
-        print_line("no schemas");
-    } else {
-        let mut rows = vec![["VERSION", "BYTES", "ADDED"].map(str::to_owned).to_vec()];
-        let cells = ["version", "bytes", "added"];
-        rows.extend(schemas.iter().map(|s| cells.map(|cell| s[cell].to_string()).to_vec()));
-        print_line(&table(&rows));
-    }
-    Ok(())
+    Listing::fetch(client, read, &path).await?.print(client, "schemas", &SCHEMAS, |_| true)
 }
+
+const SCHEMAS: Layout = Layout {
+    heads: &["VERSION", "BYTES", "ADDED"],
+    cells: |schema| ["version", "bytes", "added"].map(|cell| schema[cell].to_string()).to_vec(),
+};

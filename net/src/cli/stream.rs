@@ -3,11 +3,12 @@
 mod events;
 
 use super::ask::{Ask, ask, expect_success};
-use super::data::{Kept, PrefixArgs, ReadArgs, all_pages, done, kept, time};
+use super::data::{Kept, PrefixArgs, ReadArgs, done, kept, time};
+use super::listing::{Layout, Listing};
 use super::node::{confirm, is_interactive};
 use super::rules::Switch;
-use super::show::{table, table_of};
-use super::{ClientArgs, Failure, print_line};
+use super::show::table_of;
+use super::{ClientArgs, Failure};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use holdfast_node::client::{Answer, escape};
@@ -95,6 +96,9 @@ pub(super) enum StreamCommand {
         /// Let the cursor go back, so that events are read again
         #[arg(long)]
         rewind: bool,
+        /// The history in which the version was read, as `stream read --json` prints it. A cluster that was restored requires it
+        #[arg(long, value_name = "ID")]
+        history: Option<String>,
     },
     /// Remove a consumer
     Forget {
@@ -177,8 +181,17 @@ impl Of {
         send(&self.client, method, &format!("/{}{below}{query}", escape(&self.name)), body).await
     }
 
-    async fn acknowledge(&self, consumer: &str, through: u64, rewind: bool) -> Asked {
-        let body = json!({ "through": through, "rewind": rewind });
+    async fn acknowledge(
+        &self,
+        consumer: &str,
+        through: u64,
+        rewind: bool,
+        history: Option<&str>,
+    ) -> Asked {
+        let mut body = json!({ "through": through, "rewind": rewind });
+        if let Some(history) = history {
+            body["history"] = history.into();
+        }
         self.ask(Method::POST, &format!("/consumers/{}", escape(consumer)), "", &body).await
     }
 }
@@ -218,14 +231,14 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
             let consumers =
                 table_of(&stream["consumers"], &["name", "through", "behind", "missed"]);
             let consumers = consumers.unwrap_or_else(|| "no consumers".to_owned());
-            (client, answer, format!("{}\n\n{consumers}", stream_table(&[stream])))
+            (client, answer, format!("{}\n\n{consumers}", STREAMS.table_of(&stream)))
         }
         StreamCommand::Delete(of) => {
             let answer = of.ask(Method::DELETE, "", "", &Value::Null).await?;
             (of.client, answer, format!("deleted stream {}", of.name))
         }
-        StreamCommand::Ack { of, consumer, through, rewind } => {
-            let answer = of.acknowledge(&consumer, through, rewind).await?;
+        StreamCommand::Ack { of, consumer, through, rewind, history } => {
+            let answer = of.acknowledge(&consumer, through, rewind, history.as_deref()).await?;
             let stands = answer.json()["through"].clone();
             let hint = if stands == through { "" } else { "; only --rewind takes it back" };
             (of.client, answer, format!("{consumer} is done through version {stands}{hint}"))
@@ -251,18 +264,23 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
 }
 
 async fn list(only: &PrefixArgs, client: &ClientArgs) -> Result<(), Failure> {
-    let (streams, applied) = all_pages(client, &ReadArgs::NEWEST, "/v1/streams", "streams").await?;
-    let streams = only.filter(streams);
-    print_line(&match client.json {
-        true => json!({ "streams": streams, "applied": applied }).to_string(),
-        false if streams.is_empty() => "no streams".to_owned(),
-        false => stream_table(&streams),
-    });
-    Ok(())
+    let streams = Listing::fetch(client, &ReadArgs::NEWEST, "/v1/streams").await?;
+    streams.print(client, "streams", &STREAMS, |stream| only.selects(stream))
 }
 
-fn stream_table(streams: &[Value]) -> String {
-    let row = |stream: &Value| {
+const STREAMS: Layout = Layout {
+    heads: &[
+        "NAME",
+        "INCARNATION",
+        "VERSION",
+        "EVENTS",
+        "BYTES",
+        "MAX AGE",
+        "MAX BYTES",
+        "MIN ACK",
+        "ACKNOWLEDGED",
+    ],
+    cells: |stream| {
         let text = |field: &str| match &stream[field] {
             Value::String(text) => text.clone(),
             Value::Null => "unlimited".to_owned(),
@@ -272,12 +290,8 @@ fn stream_table(streams: &[Value]) -> String {
         row.extend([kept(&stream["retention_ms"]), text("retention_bytes"), text("min_ack")]);
         row.push(if stream["delete_acknowledged"] == true { "deleted" } else { "kept" }.to_owned());
         row
-    };
-    let head =
-        ["NAME", "INCARNATION", "VERSION", "EVENTS", "BYTES", "MAX AGE", "MAX BYTES", "MIN ACK"];
-    let head = head.into_iter().chain(["ACKNOWLEDGED"]).map(str::to_owned).collect();
-    table(&[head].into_iter().chain(streams.iter().map(row)).collect::<Vec<_>>())
-}
+    },
+};
 
 #[cfg(test)]
 mod tests {

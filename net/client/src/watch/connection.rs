@@ -1,4 +1,4 @@
-//! One watch request to one node.
+//! One request for a watch or a listing to one node.
 
 use super::Position;
 use super::events::{Message, Parser};
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// A node that sends nothing for this long is considered hung. It reports progress every 5 seconds, and takes up to
 /// 3 more to confirm that it has a quorum.
-const SILENCE: Duration = Duration::from_secs(10);
+pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 /// The largest error response that is read, in bytes.
 const ERROR_MAX: usize = 64 << 10;
 
@@ -51,9 +51,9 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Why a node did not accept a watch.
-pub(super) enum Failure {
-    /// It may accept the watch later, and another node may accept it now.
+/// Why a node did not accept a request.
+pub(crate) enum Failure {
+    /// It may accept the request later, and another node may accept it now.
     Unavailable(String),
     /// It rejected the request.
     Rejected(Rejection),
@@ -61,9 +61,9 @@ pub(super) enum Failure {
 
 /// The body of an error response.
 #[derive(Deserialize)]
-pub(super) struct Rejection {
-    pub(super) code: String,
-    pub(super) message: String,
+pub(crate) struct Rejection {
+    pub(crate) code: String,
+    pub(crate) message: String,
     /// With `compacted`: a position in the history of the node.
     pub(super) position: Option<String>,
 }
@@ -113,20 +113,14 @@ impl Endpoint {
         Self { cluster, ..self }
     }
 
-    pub(super) const fn of(to: Target, token: Option<String>) -> Self {
+    pub(crate) const fn of(to: Target, token: Option<String>) -> Self {
         Self { to, path: String::new(), token, cluster: None }
     }
 
     /// Sends a watch request and waits for its first event.
     pub(super) async fn watch(&self, query: &str) -> Result<Connection, Failure> {
         let attempt = async {
-            let response = self.get(query).await.map_err(|e| {
-                let explained = self.to.tls.as_ref().and_then(|tls| tls.explain(&*e));
-                Failure::Unavailable(explained.unwrap_or_else(|| e.to_string()))
-            })?;
-            if response.status() != StatusCode::OK {
-                return Err(rejection(response).await);
-            }
+            let response = self.open(&format!("/v1/watch?{query}")).await?;
             let mut events = Events { body: response.into_body(), parser: Parser::default() };
             match events.message().await.map_err(Failure::Unavailable)? {
                 Message::Progress { position, partial } => {
@@ -138,7 +132,19 @@ impl Endpoint {
         timeout(SILENCE, attempt).await.unwrap_or_else(|_| Err(Failure::Unavailable(silent())))
     }
 
-    async fn get(&self, query: &str) -> Result<Response<Incoming>, Cause> {
+    /// Sends a `GET`, and returns a successful response before its body has arrived.
+    pub(crate) async fn open(&self, path: &str) -> Result<Response<Incoming>, Failure> {
+        let response = self.get(path).await.map_err(|e| {
+            let explained = self.to.tls.as_ref().and_then(|tls| tls.explain(&*e));
+            Failure::Unavailable(explained.unwrap_or_else(|| e.to_string()))
+        })?;
+        if response.status() != StatusCode::OK {
+            return Err(rejection(response).await);
+        }
+        Ok(response)
+    }
+
+    async fn get(&self, path: &str) -> Result<Response<Incoming>, Cause> {
         let to = &self.to;
         let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
         let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
@@ -165,7 +171,7 @@ impl Endpoint {
             sender.ready().await?;
         }
         let mut request =
-            Request::get(format!("{}/v1/watch?{query}", self.path)).header(HOST, &self.to.address);
+            Request::get(format!("{}{path}", self.path)).header(HOST, &self.to.address);
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
@@ -190,7 +196,7 @@ async fn rejection(response: Response<Incoming>) -> Failure {
     }
 }
 
-fn silent() -> String {
+pub(crate) fn silent() -> String {
     format!("no response for {} s", SILENCE.as_secs())
 }
 

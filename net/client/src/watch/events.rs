@@ -105,7 +105,7 @@ fn change(changed: Changed) -> Option<Change> {
 }
 
 /// The bytes of a field. If it has a hexadecimal form, its text is lossy or absent.
-fn exact(text: Option<String>, hex: Option<String>) -> Option<Bytes> {
+pub(crate) fn exact(text: Option<String>, hex: Option<String>) -> Option<Bytes> {
     let Some(hex) = hex else { return text.map(Bytes::from) };
     HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok().map(Bytes::from)
 }

@@ -177,7 +177,7 @@ fn the_service_checks_rights_to_streams_brokers_and_the_cluster() {
             code(service.export(cx, local, false, super::TIMEOUT).await),
             code(service.stream(cx, "s".into(), local).await),
             code(service.delete_stream(cx, stream()).await),
-            code(service.acknowledge(cx, stream(), "c".into(), 0, false).await),
+            code(service.acknowledge(cx, stream(), "c".into(), 0, false, None).await),
             code(service.abandon_streams(cx, 1000).await),
         ];
         assert!(codes.iter().all(|code| *code == "forbidden"), "{codes:?}");
@@ -324,7 +324,7 @@ fn a_timeout_is_counted_once_for_every_kind_of_write() {
         assert_eq!(timeouts(), before + 2);
         let stream = StreamRef { name: "s".into(), incarnation: None };
         assert_eq!(
-            code(service.acknowledge(&cx, stream, "c".into(), 0, false).await),
+            code(service.acknowledge(&cx, stream, "c".into(), 0, false, None).await),
             "unavailable"
         );
         assert_eq!(timeouts(), before + 3);

@@ -26,7 +26,7 @@ pub(super) async fn list(
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (cx, consistency) = query?.apply(cx);
-    Ok(read_json(service.brokers(&cx, consistency).await?))
+    Ok(read_json(service.brokers(&cx.for_listing(), consistency).await?))
 }
 
 pub(super) async fn register(

@@ -2,6 +2,7 @@
 
 use super::guard::Authenticated;
 use super::intake::{read_body, unescaped};
+use super::listing::{self, Cursor};
 use super::once::Idempotent;
 use super::preconditions::preconditions;
 use super::topics::ReadQuery;
@@ -17,9 +18,9 @@ use bytes::Bytes;
 use holdfast_fsm::records::KvValue;
 use holdfast_fsm::{Rule, rules};
 use holdfast_node::error::Error;
-use holdfast_service::keys::{Condition, ListKeys, PrefixDeleted, Put, Stored, Written};
+use holdfast_service::keys::{Condition, KeyPage, ListKeys, PrefixDeleted, Put, Stored, Written};
 use holdfast_service::preconditions::tag;
-use holdfast_service::{Read, Service};
+use holdfast_service::{Context, Read, Service};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -142,18 +143,30 @@ pub(super) async fn list(
                 return Err(ApiError::invalid("give only one of after and after_hex"));
             }
         };
-    let (cx, values) = (cx.with_timeout(query.timeout_ms), query.values);
-    let list = ListKeys { prefix: query.prefix, after, limit: query.limit, values };
-    let Read { value: page, applied, age } =
-        service.list_keys(&cx, list, consistency(query.level, query.max_age_ms)).await?;
+    let ListQuery { prefix, values, limit, level, max_age_ms, timeout_ms, .. } = query;
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let exact =
+            |it: Cursor| it.next_hex.as_deref().and_then(unhex).unwrap_or_else(|| it.next.into());
+        let after = cursor.map(exact).or_else(|| after.clone());
+        let list = ListKeys { prefix: prefix.clone(), after, limit, values };
+        async move {
+            let read = service.list_keys(&cx, list, consistency(level, max_age_ms)).await?;
+            Ok(page(read, values))
+        }
+    };
+    listing::respond(cx.with_timeout(timeout_ms), "keys", limit, read_page).await
+}
+
+fn page(Read { value: page, applied, age }: Read<KeyPage>, values: bool) -> Read<Keys> {
     let next = page.keys.last().map(|(key, _)| key).filter(|_| page.more);
-    let body = Keys {
+    let value = Keys {
         applied,
         keys: page.keys.iter().map(|(key, stored)| row(key, stored, values)).collect(),
         next: next.map(|key| String::from_utf8_lossy(key).into_owned()),
         next_hex: next.and_then(|key| hex_unless_text(key)),
     };
-    Ok((read_headers(applied, age), Json(body)))
+    Read { value, applied, age }
 }
 
 /// Other protocols can store keys that are not UTF-8. Their lossy text sorts differently, so

@@ -3,6 +3,7 @@
 use super::guard::Authenticated;
 use super::intake::json_of;
 use super::kv::DeleteQuery;
+use super::listing::{self, Cursor};
 use super::topics::ReadQuery;
 use super::{ApiError, Level, consistency, read_json};
 use axum::Json;
@@ -11,8 +12,8 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use holdfast_service::Service;
 use holdfast_service::links::Detached;
+use holdfast_service::{Context, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -47,10 +48,14 @@ pub(super) async fn list(
     query: Result<Query<LinksQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(LinksQuery { parent, after, limit, level, max_age_ms, timeout_ms }) = query?;
-    let cx = cx.with_timeout(timeout_ms);
-    Ok(read_json(
-        service.list_links(&cx, parent, after, limit, consistency(level, max_age_ms)).await?,
-    ))
+    let consistency = consistency(level, max_age_ms);
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let parent = parent.clone();
+        let after = cursor.map(|it| it.next).or_else(|| after.clone());
+        async move { service.list_links(&cx, parent, after, limit, consistency).await }
+    };
+    listing::respond(cx.with_timeout(timeout_ms), "links", limit, read_page).await
 }
 
 pub(super) async fn read(

@@ -20,6 +20,7 @@ pub(crate) mod guard;
 mod intake;
 mod kv;
 mod links;
+mod listing;
 mod members;
 mod nodes;
 mod once;

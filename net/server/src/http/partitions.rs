@@ -2,16 +2,18 @@
 
 use super::ApiError;
 use super::guard::Authenticated;
+use super::listing::{self, Cursor};
 use super::relay::{progress, relay, routed};
-use super::{Level, consistency, read_json};
+use super::{Level, consistency};
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use holdfast_service::Service;
+use holdfast_node::error::Error;
 use holdfast_service::moves::{MoveAborted, MoveCompleted};
 use holdfast_service::partitions::ListPartitions;
+use holdfast_service::{Context, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -36,10 +38,10 @@ pub(super) struct ListQuery {
 }
 
 /// Reads `TOPIC/PARTITION`.
-fn partition(text: &str) -> Result<(String, u32), ApiError> {
+fn partition(text: &str) -> Result<(String, u32), Error> {
     let parts = text.rsplit_once('/');
     let parts = parts.and_then(|(topic, number)| Some((topic.to_owned(), number.parse().ok()?)));
-    parts.ok_or_else(|| ApiError::invalid(format!("{text:?} is not of the form TOPIC/PARTITION")))
+    parts.ok_or_else(|| Error::invalid(format!("{text:?} is not of the form TOPIC/PARTITION")))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -93,9 +95,19 @@ pub(super) async fn list(
     let Query(ListQuery { topic, node, moving, here, after, limit, level, max_age_ms, timeout_ms }) =
         query?;
     let after = after.as_deref().map(partition).transpose()?;
-    let (cx, list) =
-        (cx.with_timeout(timeout_ms), ListPartitions { topic, node, moving, here, after, limit });
-    Ok(read_json(service.partitions(&cx, list, consistency(level, max_age_ms)).await?))
+    let consistency = consistency(level, max_age_ms);
+    let list = ListPartitions { topic, node, moving, here, after, limit };
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let mut list = list.clone();
+        async move {
+            if let Some(cursor) = cursor {
+                list.after = Some(partition(&cursor.next)?);
+            }
+            service.partitions(&cx, list, consistency).await
+        }
+    };
+    listing::respond(cx.with_timeout(timeout_ms), "partitions", limit, read_page).await
 }
 
 pub(super) async fn change(

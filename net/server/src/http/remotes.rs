@@ -36,7 +36,7 @@ pub(super) async fn list(
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (cx, consistency) = query?.apply(cx);
-    Ok(read_json(service.list_remotes(&cx, consistency).await?))
+    Ok(read_json(service.list_remotes(&cx.for_listing(), consistency).await?))
 }
 
 pub(super) async fn credential(

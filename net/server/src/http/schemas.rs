@@ -3,10 +3,11 @@
 use super::guard::Authenticated;
 use super::intake::{json_body, text_body};
 use super::kv::DeleteQuery;
+use super::listing::{self, Cursor};
 use super::once::Idempotent;
 use super::preconditions::preconditions;
 use super::topics::ReadQuery;
-use super::{ApiError, number_header, read_headers, read_json};
+use super::{ApiError, number_header, read_headers};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -16,7 +17,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use holdfast_fsm::topics::{SCHEMA_MAX, TopicRule};
 use holdfast_node::error::Error;
-use holdfast_service::{Read, Service};
+use holdfast_service::{Context, Read, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -60,7 +61,17 @@ pub(super) async fn list(
     let (Path(name), Query(query)) = (path?, query?);
     let cx = cx.with_timeout(query.timeout_ms);
     let consistency = super::consistency(query.level, query.max_age_ms);
-    Ok(read_json(service.list_schemas(&cx, name, query.after, query.limit, consistency).await?))
+    let SchemasQuery { after, limit, .. } = query;
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let name = name.clone();
+        async move {
+            let next = cursor.map(|it| it.next.parse::<u32>()).transpose();
+            let next = next.map_err(|e| Error::internal(format!("invalid cursor: {e}")))?;
+            service.list_schemas(&cx, name, next.or(after), limit, consistency).await
+        }
+    };
+    listing::respond(cx, "schemas", limit, read_page).await
 }
 
 pub(super) async fn read(

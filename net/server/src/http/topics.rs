@@ -3,6 +3,7 @@
 use super::guard::Authenticated;
 use super::intake::json_body;
 use super::kv::DeleteQuery;
+use super::listing::{self, Cursor};
 use super::once::Idempotent;
 use super::preconditions::{TagNamesOnly, preconditions};
 use super::{ApiError, Level, consistency, read_json};
@@ -60,8 +61,13 @@ pub(super) async fn list(
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(ListQuery { after, limit, level, max_age_ms, timeout_ms }) = query?;
-    let cx = cx.with_timeout(timeout_ms);
-    Ok(read_json(service.list_topics(&cx, after, limit, consistency(level, max_age_ms)).await?))
+    let consistency = consistency(level, max_age_ms);
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let after = cursor.map(|it| it.next).or_else(|| after.clone());
+        async move { service.list_topics(&cx, after, limit, consistency).await }
+    };
+    listing::respond(cx.with_timeout(timeout_ms), "topics", limit, read_page).await
 }
 
 pub(super) async fn create(
@@ -92,7 +98,7 @@ pub(super) async fn describe(
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path(name), (cx, consistency)) = (path?, query?.apply(cx));
-    let read = service.describe_topic(&cx, name, consistency).await?;
+    let read = service.describe_topic(&cx.for_listing(), name, consistency).await?;
     let tag = [(ETAG, tag(read.value.incarnation, read.value.version))];
     Ok((Extension(TagNamesOnly), tag, read_json(read)))
 }

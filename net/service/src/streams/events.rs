@@ -1,7 +1,7 @@
 //! Appending to a stream, reading it, and the cursors of its consumers.
 
 use super::calls::{GroupRequest, broken, done, not_found};
-use super::{StreamRef, Target, Written};
+use super::{StreamRef, Target, Written, history};
 use crate::leader::Progress;
 use crate::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY};
 use crate::{Consistency, Context, Service};
@@ -132,8 +132,8 @@ impl Service {
         let group_request = GroupRequest::new(node, cx.timeout_ms());
         let group = group_request.group().await?.ok_or_else(|| not_found(&name))?;
         group_request.fresh(&group, query.level).await?;
-        let history = format!("{:016x}", node.history_id() ^ group.number());
-        query.check_history(&history)?;
+        let history =
+            history::check(node, &group, query.after.unwrap_or(0), query.history.as_deref())?;
         let view = node.reader_of(group.view());
         let (mut incarnation, mut cx) = (query.incarnation, cx.clone());
         loop {
@@ -164,7 +164,7 @@ impl Service {
         }
     }
 
-    /// Moves the cursor of a consumer.
+    /// Moves the cursor of a consumer. `history` is that of the page from which `through` was read.
     pub async fn acknowledge(
         &self,
         cx: &Context,
@@ -172,8 +172,13 @@ impl Service {
         consumer: String,
         through: u64,
         rewind: bool,
+        history: Option<&str>,
     ) -> Result<Cursor, Error> {
         let target = self.target(cx, Access::Write, stream, Some(&consumer))?;
+        // Without a group, the write reports that the stream does not exist.
+        if let Some(group) = target.group_request.group().await? {
+            history::check(&self.node, &group, through, history)?;
+        }
         let deed = StreamOperation::Acknowledge { consumer: consumer.clone(), through, rewind };
         let Written { name, version, .. } = target.write(deed).await?;
         Ok(Cursor { name, consumer, through: version })
@@ -249,15 +254,6 @@ async fn wait(
 }
 
 impl ReadEvents {
-    fn check_history(&self, current: &str) -> Result<(), Error> {
-        if self.history.as_ref().is_none_or(|given| given.trim().eq_ignore_ascii_case(current)) {
-            return Ok(());
-        }
-        let why = "the streams were recovered, imported or abandoned since that page was read, so its versions may \
-                   now name other events; read the stream again from the start";
-        Err(Error::new(Kind::Gone, "history_changed", why).with("history", current))
-    }
-
     fn position(&self) -> Result<Option<Position>, Error> {
         match (self.after, &self.consumer) {
             _ if self.limit == Some(0) => Err(Error::invalid("limit must be at least 1")),

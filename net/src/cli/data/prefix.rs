@@ -1,8 +1,9 @@
 //! The `--prefix` flag.
 
 use super::super::ask::{Ask, ask, expect_success};
+use super::super::listing::Listing;
 use super::super::{ClientArgs, Failure, print_line};
-use super::{ReadArgs, cursor, level, list_keys, shown};
+use super::{ReadArgs, list_keys, shown};
 use bytes::Bytes;
 use holdfast_fsm::rules::KV_RESERVED;
 use holdfast_node::client::escape;
@@ -22,26 +23,20 @@ pub(in crate::cli) struct PrefixArgs {
 }
 
 impl PrefixArgs {
-    /// Keeps the rows whose name has the prefix, for routes that cannot filter.
-    pub(in crate::cli) fn filter(&self, mut rows: Vec<Value>) -> Vec<Value> {
-        rows.retain(|row| row["name"].as_str().unwrap_or_default().starts_with(&self.prefix));
-        rows
+    /// True if the name of a row has the prefix, for routes that cannot filter.
+    pub(in crate::cli) fn selects(&self, row: &Value) -> bool {
+        row["name"].as_str().unwrap_or_default().starts_with(&self.prefix)
     }
 }
 
-/// Prints one line for each key. Only one page is in memory at a time.
+/// Prints one line for each key.
 pub(super) async fn get(prefix: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), Failure> {
-    let first = format!("/v1/kv?prefix={}&values=true{}", escape(prefix), level(read, '&'));
-    let mut path = first.clone();
-    loop {
-        let page = expect_success(ask(client, Ask::get(&path)).await?)?.json();
-        let rows = page["keys"].as_array().ok_or_else(|| unexpected(&page))?;
-        for row in rows {
-            print_line(&if client.json { row.to_string() } else { line(row)? });
-        }
-        let Some(after) = cursor(&page) else { return Ok(()) };
-        path = format!("{first}{after}");
+    let path = format!("/v1/kv?prefix={}&values=true", escape(prefix));
+    for row in Listing::fetch(client, read, &path).await?.rows()? {
+        let row = row?;
+        print_line(&if client.json { row.to_string() } else { line(&row)? });
     }
+    Ok(())
 }
 
 /// The key or value of a listed row as printable text.

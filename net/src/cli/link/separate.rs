@@ -2,7 +2,8 @@
 
 use crate::cli::ask::{Ask, ask, expect_success};
 use crate::cli::cluster::{POLL_TIMEOUT, until_done};
-use crate::cli::data::{ReadArgs, all_pages};
+use crate::cli::data::ReadArgs;
+use crate::cli::listing::Listing;
 use crate::cli::{ClientArgs, Failure, print_line};
 use holdfast_node::client::escape;
 use serde_json::{Value, json};
@@ -17,7 +18,8 @@ async fn get(client: &ClientArgs, path: &str) -> Result<Value, Failure> {
 
 async fn owners(client: &ClientArgs, topic: &str) -> Result<Owners, Failure> {
     let path = format!("/v1/partitions?topic={}", escape(topic));
-    let (rows, _) = all_pages(client, &ReadArgs::NEWEST, &path, "partitions").await?;
+    let mut listing = Listing::fetch(client, &ReadArgs::NEWEST, &path).await?;
+    let rows = listing.rows()?.collect::<Result<Vec<_>, _>>()?;
     let owner = |row: &Value| {
         let node = row["moving"]["node"].as_str().or(row["node"].as_str())?;
         Some((row["partition"].as_u64()?, node.to_owned()))

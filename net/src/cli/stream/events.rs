@@ -43,6 +43,9 @@ pub(in super::super) struct ReadArgs {
     /// Start after this version [default: at the oldest event]
     #[arg(long, value_name = "VERSION")]
     after: Option<u64>,
+    /// The history in which the version was read, as `stream read --json` prints it. A cluster that was restored requires it
+    #[arg(long, value_name = "ID", requires = "after")]
+    history: Option<String>,
     /// Start after the cursor of this consumer
     #[arg(long, value_name = "NAME", conflicts_with = "after")]
     consumer: Option<String>,
@@ -92,27 +95,30 @@ pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
-    let ReadArgs { mut of, after, consumer, ack, limit, follow } = args;
+    let ReadArgs { mut of, after, mut history, consumer, ack, limit, follow } = args;
     let named = consumer.as_ref().map(|name| format!("&consumer={}", escape(name)));
     let mut from = after.map(|after| format!("&after={after}")).or(named).unwrap_or_default();
     // Each endpoint has its share of the time.
     let share = of.client.timeout()?.as_millis() / of.client.endpoints().len() as u128;
     let wait = if follow { share / 2 } else { 0 };
-    let (mut left, mut end, mut history) = (limit.unwrap_or(u64::MAX), None, None);
+    let mut left = limit.unwrap_or(u64::MAX);
+    let mut end = None;
     while left > 0 {
-        let query = format!("{from}&limit={}&wait_ms={wait}", left.min(1000));
+        let within =
+            history.as_deref().map(|it| format!("&history={}", escape(it))).unwrap_or_default();
+        let query = format!("{from}{within}&limit={}&wait_ms={wait}", left.min(1000));
         let page = of.ask(Method::GET, "/events", &query, &Value::Null).await?.json();
-        check_history(&mut history, &page)?;
+        history = page["history"].as_str().map(str::to_owned);
         let number = |field: &str| page[field].as_u64().unwrap_or(0);
         let events = page["events"].as_array().map_or(&[][..], Vec::as_slice);
         if number("missed") > 0 {
             say(format_args!("retention removed {} events before they were read", page["missed"]));
         }
-        events.iter().for_each(|event| print_event(event, of.client.json));
+        events.iter().for_each(|event| print_event(event, &page["history"], of.client.json));
         of.incarnation = Some(number("incarnation"));
         let has_moved = !events.is_empty() || number("missed") > 0;
         if let Some(consumer) = consumer.as_ref().filter(|_| ack && has_moved) {
-            of.acknowledge(consumer, number("through"), false).await?;
+            acknowledge(&of, consumer, number("through"), history.as_deref()).await?;
         }
         (from, left) = (format!("&after={}", number("through")), left - events.len() as u64);
         // Stop at the version of the first page, or concurrent appends could keep the read going
@@ -124,24 +130,28 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if a page belongs to another history than the pages before it. The client compares them itself, because
-/// older nodes reject the `history` parameter.
-fn check_history(known: &mut Option<String>, page: &Value) -> Result<(), Failure> {
-    let Some(history) = page["history"].as_str() else { return Ok(()) };
-    if known.get_or_insert_with(|| history.to_owned()).as_str() == history {
-        return Ok(());
+/// Names the history only if the node requires it, because 0.1.6 rejects that field.
+async fn acknowledge(
+    of: &Of,
+    consumer: &str,
+    through: u64,
+    history: Option<&str>,
+) -> Result<(), Failure> {
+    match of.acknowledge(consumer, through, false, None).await {
+        Err(failure) if failure.json()["code"] == "history_changed" => {
+            of.acknowledge(consumer, through, false, history).await.map(drop)
+        }
+        other => other.map(drop),
     }
-    let message = "the streams were recovered, imported or abandoned during this read, so events that were printed \
-                   may be lost; read the stream again from the start";
-    let json = json!({ "code": "history_changed", "message": message });
-    Err(Failure::check(format!("history_changed: {message}")).with(json))
 }
 
 /// Prints an event: escaped and with its version on a terminal, and otherwise byte for byte.
-fn print_event(event: &Value, json: bool) {
+fn print_event(event: &Value, history: &Value, json: bool) {
     let text = event["value"].as_str().map(|text| text.to_owned().into());
     let value = text.or_else(|| unhex(event["value_hex"].as_str()?)).unwrap_or_default();
     if json {
+        let mut event = event.clone();
+        event["history"] = history.clone();
         print_line(&event.to_string());
     } else if process::is_terminal(&std::io::stdout()) {
         print_line(&format!("{}  {}", event["version"], shown(&value, false)));

@@ -157,7 +157,7 @@ impl Call for Write {
             Delete => json(&service.delete_stream(&cx, stream()).await?),
             Forget { consumer } => json(&service.forget_consumer(&cx, stream(), consumer).await?),
             Acknowledge { consumer, through, rewind } => {
-                json(&service.acknowledge(&cx, stream(), consumer, through, rewind).await?)
+                json(&service.acknowledge(&cx, stream(), consumer, through, rewind, None).await?)
             }
             StreamOperation::Append(Append { expected, ack, events, .. }) => {
                 // Such an append has no stored response to compare. It is sent twice, and must take effect at most once.

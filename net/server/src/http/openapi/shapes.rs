@@ -403,7 +403,9 @@ pub(super) fn common(parameter: &str) -> &'static str {
         "max_age_ms" => "Accept a state that is at most this many milliseconds stale",
         "timeout_ms" => "Timeout in milliseconds: 10,000 by default, capped at 300,000",
         "after" => "Start after this name: the `next` field of the previous page",
-        "limit" => "Maximum number of items in the response, capped at 1,000",
+        "limit" => {
+            "Return one page of at most this many items, capped at 1,000. Without it, a listing is whole and shows one state"
+        }
         "scope" => "`cluster` reports every member, `local` only the responding node",
         _ => "",
     }

@@ -51,8 +51,9 @@ pub(in crate::http) struct EventsQuery {
     consumer: Option<String>,
     /// Only if the stream is this incarnation
     incarnation: Option<u64>,
-    /// Only if this is still the `history` of an earlier page
+    /// Only if this is still the `history` of an earlier page. A cluster that was restored requires it with `after`
     history: Option<String>,
+    /// Maximum number of events: 100 by default, capped at 1,000
     limit: Option<usize>,
     /// If there is no event, wait this many milliseconds for one, up to 60,000
     wait_ms: Option<u64>,
@@ -68,6 +69,8 @@ pub(in crate::http) struct Acknowledgement {
     /// Allow the cursor to move backwards.
     #[serde(default)]
     rewind: bool,
+    /// The `history` of the page from which the version was read. A cluster that was restored requires it.
+    history: Option<String>,
 }
 
 type OfConsumer = Result<Path<(String, String)>, PathRejection>;
@@ -122,9 +125,10 @@ pub(in crate::http) async fn acknowledge(
 ) -> Result<Json<Cursor>, ApiError> {
     let Path((name, consumer)) = path?;
     service.may_use_stream(&cx, Access::Write, &name, Some(&consumer))?;
-    let Acknowledgement { through, rewind } = json_of(body, r#"{"through", "rewind"?}"#).await?;
+    let Acknowledgement { through, rewind, history } =
+        json_of(body, r#"{"through", "rewind"?, "history"?}"#).await?;
     let (cx, stream) = target(cx, name, query)?;
-    Ok(Json(service.acknowledge(&cx, stream, consumer, through, rewind).await?))
+    Ok(Json(service.acknowledge(&cx, stream, consumer, through, rewind, history.as_deref()).await?))
 }
 
 pub(in crate::http) async fn forget(

@@ -6,6 +6,7 @@ pub(super) mod events;
 
 use super::intake::json_of;
 use super::kv::DeleteQuery;
+use super::listing::{self, Cursor};
 use super::once::Idempotent;
 use super::preconditions::preconditions;
 use super::{APPLIED, ApiError, Level, consistency, number_header};
@@ -20,7 +21,7 @@ use holdfast_fsm::streams::{Ack, Change};
 use holdfast_node::auth::grants::Access;
 use holdfast_service::streams::{Abandoned, StreamRef, Written};
 use holdfast_service::topics::given;
-use holdfast_service::{Context, Service};
+use holdfast_service::{Age, Context, Read, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -176,10 +177,15 @@ pub(super) async fn list(
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
     let Query(ListQuery { after, limit, level, timeout_ms }) = query?;
-    let page = service
-        .streams(&cx.with_timeout(timeout_ms), after, limit, consistency(level, None))
-        .await?;
-    Ok(([number_header(APPLIED, page.applied)], Json(page)))
+    let read_page = move |cx: Context, cursor: Option<Cursor>| {
+        let service = service.clone();
+        let after = cursor.map(|it| it.next).or_else(|| after.clone());
+        async move {
+            let page = service.streams(&cx, after, limit, consistency(level, None)).await?;
+            Ok(Read { applied: page.applied, age: Age(None), value: page })
+        }
+    };
+    listing::respond(cx.with_timeout(timeout_ms), "streams", limit, read_page).await
 }
 
 pub(super) async fn abandon(
