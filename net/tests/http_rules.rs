@@ -222,7 +222,7 @@ fn keys_may_be_written_with_slashes_and_are_listed_in_their_order() {
     });
     let (mut found, mut after) = (0, String::new());
     loop {
-        let (keys, next) = list(&format!("?prefix=large/{after}"));
+        let (keys, next) = list(&format!("?prefix=large/&limit=1000{after}"));
         found += keys.len();
         match next {
             Some(next) => after = format!("&after={next}"),

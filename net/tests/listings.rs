@@ -1,6 +1,8 @@
 //! A listing shows one state, and a watch that follows it misses nothing.
 
-use crate::common::{Dev, Testbed, block_on, http, parse_json, patient_options};
+use crate::common::{
+    Dev, PATIENCE, Testbed, block_on, eventually, http, parse_json, patient_options, single,
+};
 use holdfast_client::watch::Change;
 use holdfast_client::{Client, Level, Operation, Transaction};
 use holdfast_env::TaskSet;
@@ -27,8 +29,8 @@ async fn move_job(client: &Client, to: usize) -> u64 {
 }
 
 /// Stores the running jobs, and the moving one at its first place.
-fn with_jobs(dev: &Dev, value_bytes: usize) -> Client {
-    let client = Client::with([dev.url(0)], patient_options()).expect("an endpoint");
+fn with_jobs(url: &str, value_bytes: usize) -> Client {
+    let client = Client::with([url], patient_options()).expect("an endpoint");
     for first in (0..RUNNING).step_by(100) {
         let job = |number| put(format!("jobs/running/{number:04}"), vec![0xff; value_bytes]);
         block_on(commit(&client, (first..first + 100).map(job).collect()));
@@ -46,7 +48,7 @@ fn places(rows: &[Value]) -> Vec<&str> {
 fn a_command_lists_the_state_at_its_index_while_transactions_commit() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
-    let client = with_jobs(&dev, 1);
+    let client = with_jobs(&dev.url(0), 1);
     let moves = Arc::new(Mutex::new(Vec::new()));
     let recorded = Arc::clone(&moves);
     let _mover = TaskSet::of(async move {
@@ -75,7 +77,7 @@ fn a_watch_after_a_listing_reports_a_change_that_was_made_during_it() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     // The node cannot send so much before the client reads it.
-    let client = with_jobs(&dev, 4_000);
+    let client = with_jobs(&dev.url(0), 4_000);
     block_on(async {
         let mut listing = client.list("jobs/", Level::default()).await.expect("a listing");
         let moved = move_job(&client, 1).await;
@@ -96,9 +98,23 @@ fn a_watch_after_a_listing_reports_a_change_that_was_made_during_it() {
 fn a_listing_is_an_error_if_its_node_dies_before_the_end() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
-    let client = with_jobs(&dev, 4_000);
+    let client = with_jobs(&dev.url(0), 4_000);
     let mut listing = block_on(client.list("jobs/", Level::default())).expect("a listing");
     dev.kill("n1");
+    let mut rows = std::iter::from_fn(|| block_on(listing.next()).transpose());
+    assert!(rows.any(|row| row.is_err()));
+}
+
+#[test]
+fn a_listing_that_nobody_reads_gives_way_to_writes() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_node, port) = single(dir.path(), &["--disk-budget", "256MiB"]);
+    let client = with_jobs(&format!("http://127.0.0.1:{port}"), 4_000);
+    let mut listing = block_on(client.list("jobs/", Level::default())).expect("a listing");
+    for number in 0..600 {
+        block_on(client.put(format!("other/{}", number % 100), vec![0; 65_000])).expect("stored");
+    }
     let mut rows = std::iter::from_fn(|| block_on(listing.next()).transpose());
     assert!(rows.any(|row| row.is_err()));
 }
@@ -107,14 +123,14 @@ fn a_listing_is_an_error_if_its_node_dies_before_the_end() {
 fn an_http_listing_is_whole_unless_it_has_a_limit() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
-    with_jobs(&dev, 1);
+    with_jobs(&dev.url(0), 1);
     let page = parse_json(&http(dev.http, "GET", "/v1/kv?prefix=jobs/&limit=2", b"").1);
     assert_eq!(page["next"], "jobs/running/0000");
     // The last page of this listing is empty.
     let path = "/v1/kv?prefix=jobs/&after=jobs/running/0099";
     let rest = block_on(async {
-        let within = crate::common::PATIENCE;
-        holdfast_node::client::once(&dev.url(0), hyper::Method::GET, path, "".into(), within).await
+        holdfast_node::client::once(&dev.url(0), hyper::Method::GET, path, "".into(), PATIENCE)
+            .await
     });
     let rest = rest.expect("a response").json();
     assert_eq!(rest["keys"].as_array().map(Vec::len), Some(2_000));
@@ -130,7 +146,7 @@ fn topics_and_partitions_are_listed_beyond_one_page() {
         assert_eq!(http(dev.http, "POST", "/v1/topics", topic.as_bytes()).0, 201);
     }
     for (command, field) in [("topic", "topics"), ("partition", "partitions")] {
-        crate::common::eventually(field, || {
+        eventually(field, || {
             let listing = dev.json(&[command, "list", "--json"]);
             (listing[field].as_array()?.len() == 1_001).then_some(())
         });
