@@ -59,7 +59,8 @@ impl SingleNode {
         let settings: Settings = toml::from_str(text).expect("settings");
         let settings = Settings { data_dir: Some(dir.path().join("n1")), ..settings };
         let token = Token::parse("a token that has 32 characters or more").ok();
-        let config = edit(Config { token, insecure_plaintext: true, ..settings.validate().expect("valid") });
+        let config =
+            edit(Config { token, insecure_plaintext: true, ..settings.validate().expect("valid") });
         let listener = || async {
             Listener::bind((Ipv4Addr::LOCALHOST, 0).into()).await.expect("a free port")
         };
