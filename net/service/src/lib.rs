@@ -57,7 +57,7 @@ pub use context::{Context, Credentials};
 pub use freshness::{BARRIER_TIMEOUT, Need};
 pub(crate) use idempotency::settled;
 pub(crate) use read::page_size;
-pub use read::{Age, Consistency, Read};
+pub use read::{Age, Consistency, ListingPermit, Read};
 pub use schema::schema_worker;
 pub use write::UNAUTHORIZED;
 

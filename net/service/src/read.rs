@@ -8,6 +8,7 @@ use holdfast_node::node::Node;
 use holdfast_node::store::{Reader, newest_view, open_view};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 
 pub use holdfast_client::protocol::Level as Consistency;
 
@@ -125,6 +126,19 @@ pub(crate) async fn view_for(
     })
 }
 
+/// One of the node's limited places for a listing of several pages.
+pub struct ListingPermit {
+    view: Reader,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl ListingPermit {
+    /// True if the listing must end, because the store needs the space of its state.
+    pub fn is_outgrown(&self) -> bool {
+        self.view.is_outgrown()
+    }
+}
+
 impl Context {
     /// Makes all reads with this context and its clones see the state of the first one.
     pub fn for_listing(mut self) -> Self {
@@ -132,9 +146,11 @@ impl Context {
         self
     }
 
-    /// The state of a listing whose first page was read.
-    pub fn pinned_view(&self) -> Option<&Reader> {
-        Some(&self.pinned.as_ref()?.get()?.0)
+    /// The permit to continue a listing whose first page was read.
+    pub fn listing_permit(&self) -> Result<ListingPermit, Error> {
+        let state = self.pinned.as_ref().and_then(|pinned| pinned.get());
+        let (view, _) = state.ok_or_else(|| Error::internal("the listing has pinned no state"))?;
+        Ok(ListingPermit { _permit: view.listing_permit()?, view: view.clone() })
     }
 
     /// Returns the state of this listing. Only its first page, and a read that is no listing, run `open`.

@@ -13,8 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::unfold;
 use holdfast_env::{self as env, timeout};
 use holdfast_node::error::Error;
-use holdfast_node::store::Reader;
-use holdfast_service::{Context, Read};
+use holdfast_service::{Context, ListingPermit, Read};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::io;
@@ -70,14 +69,11 @@ where
     if first.cursor.is_none() {
         return Ok(read_json(read).into_response());
     }
-    let view = cx.pinned_view().cloned();
-    let view = view.ok_or_else(|| Error::internal("the listing has pinned no state"))?;
-    let permit = view.listing_permit()?;
+    let permit = cx.listing_permit()?;
     let (sender, receiver) = mpsc::channel(1);
     env::spawn(async move {
-        let _permit = permit;
         let read_after = move |cursor| read_page(cx.clone(), Some(cursor));
-        if let Err(why) = feed(first, rows_field, read_after, &view, sender).await {
+        if let Err(why) = feed(first, rows_field, read_after, &permit, sender).await {
             tracing::warn!("a listing of {rows_field} was cut short: {}", why.message);
         }
     });
@@ -102,14 +98,14 @@ async fn feed<P: Serialize, F: Future<Output = Result<Read<P>, Error>>>(
     first: Page,
     rows_field: &str,
     read_after: impl Fn(Cursor) -> F,
-    view: &Reader,
+    permit: &ListingPermit,
     sender: mpsc::Sender<Chunk>,
 ) -> Result<(), Error> {
     let Page { head, mut rows, mut cursor } = first;
     let fields = head.into_iter().map(|(name, value)| format!("{}:{value},", Value::from(name)));
     let mut text = format!("{{{}\"next\":null,\"{rows_field}\":[", String::from_iter(fields));
     let mut separator = "";
-    let Some(mut slot) = reserve(&sender, view).await? else { return Ok(()) };
+    let Some(mut slot) = reserve(&sender, permit).await? else { return Ok(()) };
     loop {
         for row in rows {
             text.push_str(std::mem::replace(&mut separator, ","));
@@ -120,7 +116,7 @@ async fn feed<P: Serialize, F: Future<Output = Result<Read<P>, Error>>>(
             return Ok(());
         };
         slot.send(Chunk { text: std::mem::take(&mut text), is_last: false });
-        let Some(free) = reserve(&sender, view).await? else { return Ok(()) };
+        let Some(free) = reserve(&sender, permit).await? else { return Ok(()) };
         slot = free;
         Page { rows, cursor, .. } = Page::of(&read_after(after).await?.value, rows_field)?;
     }
@@ -129,9 +125,9 @@ async fn feed<P: Serialize, F: Future<Output = Result<Read<P>, Error>>>(
 /// Waits until the client can take a chunk. Returns `None` if it has left.
 async fn reserve<'a>(
     sender: &'a mpsc::Sender<Chunk>,
-    view: &Reader,
+    permit: &ListingPermit,
 ) -> Result<Option<mpsc::Permit<'a, Chunk>>, Error> {
-    while !view.is_outgrown() {
+    while !permit.is_outgrown() {
         if let Ok(slot) = timeout(CHECK_EVERY, sender.reserve()).await {
             return Ok(slot.ok());
         }
