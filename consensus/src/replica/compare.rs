@@ -146,11 +146,6 @@ impl DigestComparison {
         self.digest_at(index).map(|digest| StateAt { index, digest })
     }
 
-    fn report(&self, states: Vec<StateAt>, asks: bool) -> DigestReport {
-        let is_copy = self.result.standing.is_copy;
-        DigestReport { states, asks, is_copy, is_disputed: self.result.is_disputed() }
-    }
-
     /// Returns the states to include in the next request.
     fn states_to_compare(&self) -> Vec<StateAt> {
         let disputed = self.result.standing.disputed_at.and_then(|index| self.state_at(index));
@@ -239,8 +234,18 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.comparison.schedule_retry();
         self.comparison.attempts += 1;
         for voter in voters {
-            let request = self.comparison.report(states.clone(), true);
-            self.send(voter, request.into_message(), SendLane::Urgent);
+            self.send_digests(voter, states.clone(), true);
+        }
+    }
+
+    /// A dispute is announced in a second report, because release 0.1.6 ignores that one and must still see the digests.
+    fn send_digests(&mut self, to: MemberId, states: Vec<StateAt>, asks: bool) {
+        let is_copy = self.comparison.result.standing.is_copy;
+        let report = DigestReport { states, asks, is_copy, is_disputed: false };
+        let announcement = DigestReport { asks: false, is_disputed: true, ..report.clone() };
+        self.send(to, report.into_message(), SendLane::Urgent);
+        if self.is_disputed() {
+            self.send(to, announcement.into_message(), SendLane::Urgent);
         }
     }
 
@@ -258,8 +263,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         let own = report.states.iter().filter_map(|state| self.comparison.state_at(state.index));
         let own: Vec<_> = own.collect();
         if report.asks && !own.is_empty() {
-            let reply = self.comparison.report(own, false);
-            self.send(from, reply.into_message(), SendLane::Urgent);
+            self.send_digests(from, own, false);
         }
     }
 

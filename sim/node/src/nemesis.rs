@@ -87,6 +87,7 @@ pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
 
 pub(crate) fn on_job(world: &World, job: &'static str) {
     if job == "adopt" {
+        world.current_machine().inspect(|machine| machine.installed_at.set(world.now()));
         trigger(world, job);
     }
 }

@@ -9,7 +9,7 @@ use crate::host_core::HostCore;
 use crate::peer::groups::LocalMember;
 use crate::runner::rollback::RollbackDetector;
 use holdfast_consensus::duty::rollback::{VoteFloor, awaited_by_copy};
-use holdfast_consensus::{MemberId, Membership, Recovered};
+use holdfast_consensus::{LogId, MemberId, Membership, Recovered};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,7 +23,11 @@ impl HeardLogs {
         for (name, introduction) in host.peers.introductions(host.settings.election_timeout()).await
         {
             let log = match introduction.group_logs {
-                Some(logs) => logs.into_iter().find(|(of, _)| *of == group).map(|(_, log)| log),
+                // An empty log is that of a successor, which knows nothing of what the voter had.
+                Some(logs) => {
+                    let log = logs.into_iter().find(|(of, _)| *of == group).map(|(_, log)| log);
+                    log.filter(|log| log.last != LogId::default())
+                }
                 // A node of the previous release has only its peer records.
                 None => Some(VoteFloor::default()),
             };

@@ -6,7 +6,7 @@ use super::Runner;
 use crate::wording::Advice;
 use holdfast_consensus::comparison::Compared;
 use holdfast_consensus::fault::Refusal;
-use holdfast_consensus::message::Outcome;
+use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::internal::Finding;
 use std::sync::atomic::Ordering;
@@ -47,6 +47,20 @@ impl<M: StateMachine> Runner<M> {
                 Outcome::NotCommitted(Refusal::Disputed)
             }
             Outcome::NotCommitted(_) | Outcome::Unknown(_) => outcome,
+        }
+    }
+
+    /// The same for the client of a peer, which may not know of the dispute yet.
+    pub(super) fn withhold_disputed_reply(&self, message: Message) -> Message {
+        match message {
+            _ if !self.replica.compared().is_disputed() => message,
+            Message::ForwardReply { ticket, outcome } => {
+                Message::ForwardReply { ticket, outcome: self.withhold_disputed(outcome) }
+            }
+            Message::ConfirmReply { ticket, result } => {
+                Message::ConfirmReply { ticket, result: result.and(Err(Refusal::Disputed)) }
+            }
+            other => other,
         }
     }
 

@@ -354,6 +354,7 @@ impl<M: StateMachine> Runner<M> {
                     if matches!(message, Message::Forward { within: 1.., .. }) {
                         self.handle.metrics.forwarded.fetch_add(1, Ordering::Relaxed);
                     }
+                    let message = self.withhold_disputed_reply(message);
                     self.burst.extend(self.link.send(to, message, lane));
                 }
                 ReplicaEffect::Run(job) => self.lanes.run(job),

@@ -16,7 +16,7 @@ use holdfast_node::store::{self, newest_view, open_view, reading, submit};
 use std::time::{Duration, Instant};
 
 /// The first group number to try. Embedding programs number their own groups from 1.
-const FIRST_GROUP: u64 = 1000;
+pub(super) const FIRST_GROUP: u64 = 1000;
 
 /// A request to the streams group, with its deadline.
 pub(super) struct GroupRequest<'a> {
@@ -141,7 +141,7 @@ impl<'a> GroupRequest<'a> {
         level: Consistency,
     ) -> Result<(), Error> {
         self.fresh_despite_dispute(group, level).await?;
-        group.status().dispute.clone().map_or(Ok(()), |why| Err(Error::not_ready(why)))
+        require_agreement(group)
     }
 
     /// Like [`Self::fresh`], but a local export may read a disputed state.
@@ -161,6 +161,11 @@ impl<'a> GroupRequest<'a> {
             other => Err(failed(group, other, false)),
         }
     }
+}
+
+/// Fails while the state of the group is in dispute.
+pub(super) fn require_agreement(group: &Group<RealStore>) -> Result<(), Error> {
+    group.handle().state.get().dispute.clone().map_or(Ok(()), |why| Err(Error::not_ready(why)))
 }
 
 fn failed(group: &Group<RealStore>, outcome: Outcome, writes: bool) -> Error {

@@ -1,5 +1,6 @@
 //! Appending to a stream, reading it, and the cursors of its consumers.
 
+use super::calls::require_agreement;
 use super::calls::{GroupRequest, broken, done, not_found};
 use super::{StreamRef, Target, Written, history};
 use crate::leader::Progress;
@@ -140,6 +141,7 @@ impl Service {
             let (of, at) = (name.clone(), from.clone().unwrap_or(Position::After(0)));
             let found = reading(&view, move |view| view.events(&of, &at, limit)).await??;
             cx.recheck(node).await?;
+            require_agreement(&group)?;
             let read = found.value.ok_or_else(|| not_found(&name))?;
             must_be(&name, incarnation.replace(read.stream.incarnation), read.stream.incarnation)?;
             // No reader can have reached this position yet. Waiting would skip the events before

@@ -12,6 +12,7 @@ use holdfast_env::{sleep, timeout_at};
 use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::{History, Missing, Node, Page};
+use holdfast_node::store::open_view;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -116,7 +117,9 @@ impl<E: Encoder> Watcher<E> {
         self.history.readable() < applied
     }
 
+    /// It also ends the watch once the state is in dispute.
     async fn authorize(&mut self) -> Result<(), Error> {
+        open_view(&self.node, true)?;
         self.cx.renew(&self.node).await?;
         self.filter.authorize(self.cx.caller())
     }

@@ -28,6 +28,7 @@ struct Dispute<'a> {
     /// They keep the right state, and must never stop.
     witnesses: Vec<&'a Machine>,
     absent: Vec<&'a Machine>,
+    begun: Micros,
 }
 
 pub(crate) async fn run(world: &Rc<World>, machine: &Machine, slot: Slot) -> Result<(), Failure> {
@@ -36,7 +37,7 @@ pub(crate) async fn run(world: &Rc<World>, machine: &Machine, slot: Slot) -> Res
     let mut witnesses = Vec::from_iter(others);
     let absent = witnesses.split_off(voters.len() / 2);
     let victim = Victim { machine, group: 0, slot: Slot { kind: "diverged-store", ..slot } };
-    let dispute = Dispute { world, victim, witnesses, absent };
+    let dispute = Dispute { world, victim, witnesses, absent, begun: world.now() };
     dispute.begin().await?;
     dispute.check_rejections().await?;
     if slot.one_in("restarts", 2) {
@@ -68,6 +69,11 @@ impl<'a> Dispute<'a> {
 
     async fn until(&self, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
         self.victim.until(self.world, check).await
+    }
+
+    /// True if the member has installed a snapshot during this plan.
+    fn is_copy(&self, machine: &Machine) -> bool {
+        machine.installed_at.get() > self.begun
     }
 
     async fn begin(&self) -> Result<(), Failure> {
@@ -121,10 +127,14 @@ impl<'a> Dispute<'a> {
         Command::Lead(self.victim.machine.name.clone()).repeat(world).await;
         for machine in &self.absent {
             machine.may_fail.set(true);
+            machine.last_error.take();
             machine.down_until.set(0);
         }
         let is_decided = || self.witnesses.iter().try_for_each(|witness| is_ready(witness));
-        let is_stuck = || self.absent.iter().all(|machine| knows_of_dispute(machine).is_ok());
+        // Only a copy cannot decide the dispute.
+        let is_undecided =
+            |machine: &&Machine| self.is_copy(machine) && knows_of_dispute(machine).is_ok();
+        let is_stuck = || self.absent.iter().all(is_undecided);
         let has_ended = || is_decided().or_else(|why| is_stuck().then_some(()).ok_or(why));
         self.until(has_ended).await?;
         sleep(COMPARISON).await;
@@ -135,6 +145,13 @@ impl<'a> Dispute<'a> {
             self.check_rejections().await?;
             world.mark("dispute-copied");
             self.replace_wrong_members().await?;
+        }
+        for machine in self.absent.iter().filter(|machine| !self.is_copy(machine)) {
+            if let Some(why) = machine.last_error.take() {
+                return Err(
+                    format!("{} has the right state, but stopped: {why}", machine.name).into()
+                );
+            }
         }
         for machine in self.absent.iter().copied().chain([self.victim.machine]) {
             let member = Victim { machine, ..self.victim };

@@ -57,6 +57,8 @@ pub(crate) struct Machine {
     pub(crate) last_error: RefCell<Option<String>>,
     /// A log or a snapshot was corrupted. A repair does not overwrite the corrupt bytes.
     pub(crate) is_scarred: Cell<bool>,
+    /// When a snapshot last replaced one of its stores.
+    pub(crate) installed_at: Cell<Micros>,
     /// These operations fail on its stores, until this time.
     pub(crate) store_outage: Cell<(&'static [Op], Micros)>,
     /// Its disk has a fault, or had one recently, until this time.
@@ -120,6 +122,7 @@ impl Machine {
             may_fail: Cell::new(false),
             last_error: RefCell::default(),
             is_scarred: Cell::new(false),
+            installed_at: Cell::new(0),
             store_outage: Cell::new((&[], 0)),
             excused_until: Cell::new(0),
             generation: Cell::new(0),
