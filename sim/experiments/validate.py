@@ -55,6 +55,7 @@ def cluster():
         for name in ADDRESSES:
             start(name, folder)
         time.sleep(1.5)
+        enter("a")
         subprocess.run([HOLDFAST, "cluster", "transfer", "a", "--endpoint", "http://10.9.0.1:7600"], check=True, stdout=subprocess.DEVNULL)
         time.sleep(0.7 + random.random() / 20)
         yield

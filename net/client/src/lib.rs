@@ -20,6 +20,7 @@ pub mod listing;
 mod lock;
 #[doc(hidden)]
 pub mod locking;
+mod probe;
 pub mod protocol;
 mod routes;
 mod session;

@@ -1,6 +1,7 @@
 //! One pipelined connection to one node.
 
 use crate::address::BaseUrl;
+use crate::probe;
 use crate::protocol::{
     FrameFault, GREETING_MAX, Greeting, Identity, NEWEST, Outgoing, Reply, Request, RequestBody,
     ResponseBody, TOKEN_FIELD, read_frame, replies,
@@ -186,6 +187,9 @@ impl Link {
         token: Option<&str>,
     ) -> Result<(Self, LinkDriver), LinkError> {
         let handshake = async {
+            if token.is_some() {
+                probe::before_sending_a_token(to).await?;
+            }
             let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
             let (reader, mut writer) = stream.into_split();
             let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
@@ -443,11 +447,17 @@ pub(crate) struct Target {
     pub(crate) host: String,
     /// `None` for plain text.
     pub(crate) tls: Option<Tls>,
+    pub(crate) is_loopback: bool,
 }
 
 impl Target {
     pub(crate) fn new(url: &BaseUrl, tls: Option<Tls>) -> Self {
-        Self { address: url.at.to_string(), host: url.at.host.clone(), tls }
+        Self {
+            address: url.at.to_string(),
+            host: url.at.host.clone(),
+            tls,
+            is_loopback: url.at.is_loopback(),
+        }
     }
 
     /// Adds the remedy to a TLS error. Other errors are unchanged.

@@ -5,6 +5,7 @@ use crate::common::{
 };
 use crate::released::Release::R299a92fb;
 use crate::tls::{Authority, alone, at, write};
+use holdfast_client::{Client, Options};
 use holdfast_net::config::{MemberEntry, Settings};
 use holdfast_net::node::Node;
 use std::fs;
@@ -179,4 +180,21 @@ fn both_releases_accept_a_plaintext_cluster_with_the_variable() {
         program.args(["--initial-members", "n1=10.0.0.1:7700,n2=10.0.0.2:7700"]);
         done(&program.env("HOLDFAST_INSECURE_PLAINTEXT", "true").output().expect("it runs"));
     }
+}
+
+#[tokio::test]
+async fn a_client_without_https_reveals_no_token() {
+    let dir = tempfile::tempdir().expect("a directory");
+    done(&create(dir.path(), &["n1=127.0.0.1"]));
+    let (_node, port) = alone(dir.path(), &[]);
+    let (relay, sent) = record(port);
+    let endpoints = [format!("0.0.0.0:{relay}")];
+    let client = Client::with_token(endpoints, Options::default(), "the-secret").expect("valid");
+    // Each uses one of the two protocols.
+    let (written, watch) = tokio::join!(client.put("k", "v"), client.watch("k", None));
+    for error in [written.map(drop), watch.map(drop)].map(|it| it.expect_err("it needs TLS")) {
+        assert!(error.to_string().contains("use https://"), "{error}");
+    }
+    let sent = String::from_utf8_lossy(&Vec::from_iter(sent.try_iter().flatten())).into_owned();
+    assert!(sent.contains("/livez") && !sent.contains("the-secret"), "{sent}");
 }

@@ -3,6 +3,7 @@
 //! A restored stream uses the versions of its lost events again. A reader that resumed after such a version would skip
 //! the new events up to it.
 
+use super::calls::FIRST_GROUP;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::group::Group;
 use holdfast_node::node::{Node, RealStore};
@@ -23,8 +24,8 @@ pub(super) fn check(
                 .to_owned()
         }
         // Nothing tells on which side of the restore a bare version was read.
-        None if version > 0 && was_restored(node)? => format!(
-            "this cluster was restored, so version {version} may now name another event; read the stream again \
+        None if version > 0 && (was_abandoned(group) || was_restored(node)?) => format!(
+            "this cluster was restored or its streams were abandoned, so version {version} may now name another event; read the stream again \
              from the start, and pass the `history` of the page with every version (`--history` on the command \
              line). The current history is {current}"
         ),
@@ -36,4 +37,9 @@ pub(super) fn check(
 /// Only `restore`, `import` and `recover` raise the state epoch.
 fn was_restored(node: &Node) -> Result<bool, Error> {
     Ok(open_view(node, true)?.held()?.state_epoch > 0)
+}
+
+/// Each `stream abandon` moves the streams to a group with a higher number.
+fn was_abandoned(group: &Group<RealStore>) -> bool {
+    group.number() > FIRST_GROUP
 }

@@ -6,7 +6,7 @@ use super::Of;
 use clap::Args;
 use holdfast_env::process;
 use holdfast_fsm::streams::{APPENDED_BYTES_MAX, APPENDED_MAX, EVENT_MAX};
-use holdfast_node::client::escape;
+use holdfast_node::client::{Answer, escape};
 use holdfast_node::stderr::say;
 use holdfast_server::http::{hex, unhex};
 use hyper::Method;
@@ -118,7 +118,7 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
         of.incarnation = Some(number("incarnation"));
         let has_moved = !events.is_empty() || number("missed") > 0;
         if let Some(consumer) = consumer.as_ref().filter(|_| ack && has_moved) {
-            acknowledge(&of, consumer, number("through"), history.as_deref()).await?;
+            acknowledge(&of, consumer, number("through"), false, history.as_deref()).await?;
         }
         (from, left) = (format!("&after={}", number("through")), left - events.len() as u64);
         // Stop at the version of the first page, or concurrent appends could keep the read going
@@ -131,17 +131,18 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
 }
 
 /// Names the history only if the node requires it, because 0.1.6 rejects that field.
-async fn acknowledge(
+pub(super) async fn acknowledge(
     of: &Of,
     consumer: &str,
     through: u64,
+    rewind: bool,
     history: Option<&str>,
-) -> Result<(), Failure> {
-    match of.acknowledge(consumer, through, false, None).await {
+) -> Result<Answer, Failure> {
+    match of.acknowledge(consumer, through, rewind, None).await {
         Err(failure) if failure.json()["code"] == "history_changed" => {
-            of.acknowledge(consumer, through, false, history).await.map(drop)
+            of.acknowledge(consumer, through, rewind, history).await
         }
-        other => other.map(drop),
+        other => other,
     }
 }
 
