@@ -17,7 +17,7 @@ import yaml
 
 HERE = Path(__file__).resolve().parent
 KINDS = {
-    "v1": ["ConfigMap", "PersistentVolume", "PersistentVolumeClaim", "Pod", "Secret", "Service"],
+    "v1": ["ConfigMap", "PersistentVolumeClaim", "Pod", "Secret", "Service"],
     "apps/v1": ["StatefulSet"],
     "batch/v1": ["CronJob", "Job"],
     "policy/v1": ["PodDisruptionBudget"],
@@ -41,11 +41,10 @@ def api_paths(objects):
         if group:
             groups.append({"name": group, "versions": [{"groupVersion": version, "version": "v1"}]})
         root = f"/apis/{version}" if group else "/api/v1"
-        resources = [{"name": plural(kind), "kind": kind, "namespaced": kind != "PersistentVolume"} for kind in kinds]
+        resources = [{"name": plural(kind), "kind": kind, "namespaced": True} for kind in kinds]
         paths[root] = {"groupVersion": version, "resources": resources}
         for kind in kinds:
-            scope = "" if kind == "PersistentVolume" else "/namespaces/default"
-            path = f"{root}{scope}/{plural(kind)}"
+            path = f"{root}/namespaces/default/{plural(kind)}"
             items = [{"apiVersion": version, **it} for it in objects if it["kind"] == kind]
             paths[path] = {"apiVersion": version, "kind": kind + "List", "items": items}
             paths.update({f"{path}/{it['metadata']['name']}": it for it in items})
@@ -116,14 +115,6 @@ def named(kind, name, **fields):
 def claim(name, size="10Gi"):
     spec = {"storageClassName": "standard", "resources": {"requests": {"storage": size}}}
     return named("PersistentVolumeClaim", name, spec=spec)
-
-
-def in_zones(name, *zones):
-    """A claim, and the volume that it is bound to."""
-    bound = claim(name)
-    bound["spec"]["volumeName"] = name
-    terms = [{"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]} for zone in zones]
-    return [bound, named("PersistentVolume", name, spec={"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}})]
 
 
 def data_claims(count):
@@ -340,14 +331,14 @@ class Restore(unittest.TestCase):
             self.assertIn("holdfast import", pod(objects, job)["containers"][0]["command"][-1])
             self.assertEqual(variables(pod(objects))["HOLDFAST_INITIAL_MEMBERS"].count(f"{name}="), 1)
 
-    def test_the_image_is_imported_by_a_pod_in_its_zone(self):
-        data = [it for number, zone in enumerate("abc") for it in in_zones(f"data-holdfast-{number}", zone)]
-        for zones, values, number in [("a", {}, 0), ("c", {}, 2), ("db", {}, 1), ("d", {"restorePod": 1}, 1)]:
-            objects = install([*data, *in_zones("images", *zones)], restore="images/a.image", **values)
+    def test_the_operator_chooses_the_pod_that_imports_from_another_claim(self):
+        existing = [claim("images"), *data_claims(3)]
+        for number in range(3):
+            objects = install(existing, restore="images/a.image", restorePod=number)
             mounting = [name for name in objects if name.endswith("-restore") and "images" in str(pod(objects, name))]
             self.assertEqual(mounting, [f"Job/holdfast-{number}-restore"])
-        with self.assertRaisesRegex(Rejected, "no machine can mount images"):
-            install([*data, *in_zones("images", "d")], restore="images/a.image")
+        with self.assertRaisesRegex(Rejected, "set restorePod"):
+            install(existing, restore="images/a.image")
 
     def test_returning_access_is_checked_before_any_state_is_set_aside(self):
         for consent in [False, True]:
@@ -358,7 +349,7 @@ class Restore(unittest.TestCase):
 
     def test_only_a_missing_claim_is_created(self):
         for count in [0, 1]:
-            objects = install([claim("images"), *data_claims(count)], restore="images/a.image")
+            objects = install([claim("images"), *data_claims(count)], restore="images/a.image", restorePod=0)
             self.assertEqual("PersistentVolumeClaim/data-holdfast-0" in objects, count == 0)
 
     def test_a_restore_that_cannot_finish_does_not_start(self):

@@ -45,5 +45,5 @@ restore: ""
 # Lets the restore bring back users, tokens or rights that the cluster no longer has. The restore job's log lists them.
 acceptReturningAccess: false
 # The pod, from 0 to 2, whose volume receives an image from another claim. One machine must be able to mount both.
-# By default the chart compares their zones, which needs the permission to get PersistentVolumes.
+# It is required if any pod still has a volume.
 restorePod: ""

@@ -99,43 +99,6 @@ resources:
 {{- $replicas }}
 {{- end }}
 
-{{/* The values that each node label may have where the volume of .claim is mounted. An unbound claim has no limits. */}}
-{{- define "holdfast.topology" }}
-{{- $labels := dict }}
-{{- with lookup "v1" "PersistentVolumeClaim" .root.Release.Namespace .claim | dig "spec" "volumeName" "" }}
-{{- range lookup "v1" "PersistentVolume" "" . | dig "spec" "nodeAffinity" "required" "nodeSelectorTerms" list }}
-{{- range .matchExpressions }}
-{{- if eq .operator "In" }}
-{{- $_ := set $labels .key (concat (get $labels .key | default list) .values) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- toJson $labels }}
-{{- end }}
-
-{{/* The first pod whose volume can be mounted together with .claim. Only the first three are known to all others. */}}
-{{- define "holdfast.podBeside" }}
-{{- $root := .root }}
-{{- $source := include "holdfast.topology" . | fromJson }}
-{{- $found := "" }}
-{{- range until (min 3 (include "holdfast.replicas" $root | int) | int) }}
-{{- $pod := printf "%s-%d" $root.Release.Name . }}
-{{- $fits := not $found }}
-{{- range $label, $values := include "holdfast.topology" (dict "root" $root "claim" (print "data-" $pod)) | fromJson }}
-{{- $overlaps := not (hasKey $source $label) }}
-{{- range get $source $label | default list }}{{ $overlaps = or $overlaps (has . $values) }}{{ end }}
-{{- $fits = and $fits $overlaps }}
-{{- end }}
-{{- if $fits }}{{ $found = $pod }}{{ end }}
-{{- end }}
-{{- if not $found }}
-{{- $advice := "copy the image to a claim in the zone of one of them, and restore that" }}
-{{- fail (printf "restore: no machine can mount %s together with the volume of pod 0, 1 or 2: %s" .claim $advice) }}
-{{- end }}
-{{- $found }}
-{{- end }}
-
 {{/* The secret with the certificates, or nothing without TLS. Pods that are migrating to TLS allow plaintext too. */}}
 {{- define "holdfast.tlsSecret" }}
 {{- if .Values.tlsSecret }}{{ .Values.tlsSecret }}

@@ -39,6 +39,9 @@ stringData: { {{- $key }}: {{ randAlphaNum 48 | quote }}}
 {{- if or $restores (and .Values.restore (not $pods)) }}
 {{- if not (regexMatch "^[a-z0-9.-]+/.+" .Values.restore) }}{{ fail "restore must be CLAIM/FILE" }}{{ end }}
 {{- $source := splitn "/" 2 .Values.restore }}
+{{- if and $connected (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $source._0)) }}
+{{- fail (printf "restore names the claim %s, which does not exist" $source._0) }}
+{{- end }}
 {{- /* An image on a pod's volume is restored there, because two volumes may be on different machines. */}}
 {{- $inPlace := has (trimPrefix "data-" $source._0) $pods }}
 {{- if $inPlace }}
@@ -46,10 +49,8 @@ stringData: { {{- $key }}: {{ randAlphaNum 48 | quote }}}
 {{- else if regexMatch "^[0-2]$" (toString .Values.restorePod) }}
 {{- $first = print $name "-" .Values.restorePod }}
 {{- else if $pods }}
-{{- $first = include "holdfast.podBeside" (dict "root" . "claim" $source._0) }}
-{{- end }}
-{{- if and $connected (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $source._0)) }}
-{{- fail (printf "restore names the claim %s, which does not exist" $source._0) }}
+{{- /* Only the operator knows which machines can mount both volumes. */}}
+{{- fail (printf "restore: set restorePod to 0, 1 or 2: a pod whose machine can also mount the claim %s" $source._0) }}
 {{- end }}
 {{- if ge (splitList "-" $first | last | int) (include "holdfast.replicas" . | int) }}
 {{- fail (printf "restore needs the pod %s: raise replicas" $first) }}
