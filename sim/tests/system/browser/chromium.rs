@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 /// Generous, because other tests load the machine.
@@ -20,7 +21,7 @@ impl Drop for Running {
 
 pub(super) struct Chromium {
     process: Running,
-    output: BufReader<ChildStdout>,
+    messages: Receiver<Vec<u8>>,
     session: Value,
     calls: u64,
     /// Holds the profile and the downloads.
@@ -30,7 +31,8 @@ pub(super) struct Chromium {
 impl Chromium {
     /// Opens a page. Returns `None` if Chromium is not installed, which is an error in CI.
     pub(super) fn open(url: &str) -> Option<Self> {
-        if Command::new("chromium").arg("--version").output().is_err() {
+        let lookup = Command::new("sh").args(["-c", "command -v chromium"]).output();
+        if !lookup.expect("the shell runs").status.success() {
             assert!(
                 std::env::var_os("CI").is_none_or(|it| it.is_empty()),
                 "this test needs chromium"
@@ -52,8 +54,8 @@ impl Chromium {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut process = Running(shell.spawn().expect("it starts"));
-        let output = BufReader::new(process.0.stdout.take().expect("a pipe"));
-        let mut browser = Self { process, output, session: Value::Null, calls: 0, directory };
+        let messages = messages_of(process.0.stdout.take().expect("a pipe"));
+        let mut browser = Self { process, messages, session: Value::Null, calls: 0, directory };
         let downloads = json!({ "behavior": "allow", "downloadPath": browser.directory.path() });
         browser.call("Browser.setDownloadBehavior", &downloads);
         let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }));
@@ -86,8 +88,8 @@ impl Chromium {
         }
     }
 
-    /// Calls a method. An uncaught exception in the page fails the test.
-    fn call(&mut self, method: &str, params: &Value) -> Value {
+    /// Calls a method. An uncaught exception in the page fails the test, and so does a browser that hangs.
+    pub(super) fn call(&mut self, method: &str, params: &Value) -> Value {
         self.calls += 1;
         let mut request = json!({ "id": self.calls, "method": method, "params": params });
         if !self.session.is_null() {
@@ -95,12 +97,11 @@ impl Chromium {
         }
         let input = self.process.0.stdin.as_mut().expect("a pipe");
         input.write_all(format!("{request}\0").as_bytes()).expect("the browser listens");
+        let began = Instant::now();
         loop {
-            let mut bytes = Vec::new();
-            self.output.read_until(0, &mut bytes).expect("the browser responds");
-            bytes.pop();
-            let mut message: Value =
-                serde_json::from_slice(&bytes).expect("the browser is running");
+            let bytes = self.messages.recv_timeout(PATIENCE.saturating_sub(began.elapsed()));
+            let bytes = bytes.unwrap_or_else(|why| panic!("no response to {method}: {why}"));
+            let mut message: Value = serde_json::from_slice(&bytes).expect("JSON");
             assert!(
                 message["method"] != "Runtime.exceptionThrown" && message["error"].is_null(),
                 "{message}"
@@ -145,6 +146,14 @@ impl Chromium {
         std::fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join(name), bytes.expect("Base64"))
             .expect("it is written");
     }
+}
+
+/// Reads the browser's messages on another thread, because a read from a pipe has no timeout.
+fn messages_of(output: ChildStdout) -> Receiver<Vec<u8>> {
+    let (sender, receiver) = mpsc::channel();
+    let mut messages = BufReader::new(output).split(0).map_while(Result::ok);
+    std::thread::spawn(move || messages.try_for_each(|message| sender.send(message)));
+    receiver
 }
 
 fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
