@@ -65,7 +65,7 @@ groups:
           summary: 'The replica of group {{ $labels.group }} ({{ $labels.group_name }}) on {{ $labels.instance }} is stopped or unhealthy. `holdfast health` shows why.'
       - alert: HoldfastDiskFull
         expr: holdfast_disk_full == 1
-        labels: {severity: critical}
+        labels: {severity: critical, kind: disk_full}
         annotations:
           summary: '{{ $labels.instance }} is out of disk space.'
       - alert: HoldfastQuotaNear
@@ -74,10 +74,11 @@ groups:
         annotations:
           summary: 'The live data on {{ $labels.instance }} exceeds 80% of its quota, at which growth is rejected.'
       - alert: HoldfastAlarm
-        # The other kinds have alerts of their own.
-        expr: holdfast_alarm{kind!~"rival|disk_full|corrupt|missing|quarantined|short_timers|unreliable_disk"} == 1
+        # An alert with the label `kind` takes the place of this one. The node states the severity, so that these rules
+        # also suit the kinds of later releases.
+        expr: holdfast_alarm == 1 unless on (job, instance, kind) ALERTS{alertname!="HoldfastAlarm"}
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: '{{ or $labels.severity "warning" }}'}
         annotations:
           summary: '{{ $labels.instance }} has the alarm {{ $labels.kind }}. `holdfast health` names the next step.'
       - alert: HoldfastTimersTooShort
@@ -94,13 +95,13 @@ groups:
       - alert: HoldfastStateDisputed
         expr: holdfast_state_disputed == 1
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, kind: corrupt}
         annotations:
           summary: '{{ $labels.instance }} has diverged from other members, and no majority agrees on one state.'
       - alert: HoldfastDamagedEntries
         expr: holdfast_damaged_entries > 0
         for: 10m
-        labels: {severity: critical}
+        labels: {severity: critical, kind: corrupt}
         annotations:
           summary: '{{ $labels.instance }} has corrupt log entries that no other member has repaired.'
       - alert: HoldfastDiskRots
@@ -183,7 +184,7 @@ groups:
           summary: '{{ $labels.instance }} is dropping log lines because it cannot write to standard error.'
       - alert: HoldfastQuarantine
         expr: holdfast_copies_quarantined > 0
-        labels: {severity: warning}
+        labels: {severity: warning, kind: quarantined}
         annotations:
           summary: '{{ $labels.instance }} has quarantined partition directories that need an operator. See operate/partitions.md.'
       - alert: HoldfastCreateGateClosed
@@ -195,7 +196,7 @@ groups:
       - alert: HoldfastPartitionsMissing
         expr: holdfast_partitions_missing > 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, kind: missing}
         annotations:
           summary: '{{ $labels.instance }} owns partitions whose directories are missing. See operate/partitions.md.'
       - alert: HoldfastPartitionsStranded
@@ -207,7 +208,7 @@ groups:
       - alert: HoldfastRivalCluster
         expr: holdfast_rival_nodes > 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, kind: rival}
         annotations:
           summary: '{{ $labels.instance }} reaches nodes that run a rival cluster. `holdfast health` names them.'
       - alert: HoldfastBackupOld

@@ -122,7 +122,7 @@ tests:
     alert_rule_test:
       - {eval_time: 4m, alertname: HoldfastDiskFull, exp_alerts: []}
       - {eval_time: 5m, alertname: HoldfastDiskFull, exp_alerts: [
-          {exp_labels: {severity: critical, instance: n1},
+          {exp_labels: {severity: critical, instance: n1, kind: disk_full},
            exp_annotations: {summary: 'n1 is out of disk space.'}}]}
   - name: HoldfastQuotaNear
     interval: 1m
@@ -152,7 +152,7 @@ tests:
     alert_rule_test:
       - {eval_time: 5m, alertname: HoldfastStateDisputed, exp_alerts: []}
       - {eval_time: 6m, alertname: HoldfastStateDisputed, exp_alerts: [
-          {exp_labels: {severity: critical, instance: n1},
+          {exp_labels: {severity: critical, instance: n1, kind: corrupt},
            exp_annotations: {summary: 'n1 has diverged from other members, and no majority agrees on one state.'}}]}
   - name: HoldfastDamagedEntries
     interval: 1m
@@ -162,7 +162,7 @@ tests:
     alert_rule_test:
       - {eval_time: 14m, alertname: HoldfastDamagedEntries, exp_alerts: []}
       - {eval_time: 15m, alertname: HoldfastDamagedEntries, exp_alerts: [
-          {exp_labels: {severity: critical, instance: n1},
+          {exp_labels: {severity: critical, instance: n1, kind: corrupt},
            exp_annotations: {summary: 'n1 has corrupt log entries that no other member has repaired.'}}]}
   - name: HoldfastDiskRots
     interval: 1m
@@ -329,7 +329,7 @@ tests:
     alert_rule_test:
       - {eval_time: 4m, alertname: HoldfastQuarantine, exp_alerts: []}
       - {eval_time: 5m, alertname: HoldfastQuarantine, exp_alerts: [
-          {exp_labels: {severity: warning, instance: n1},
+          {exp_labels: {severity: warning, instance: n1, kind: quarantined},
            exp_annotations: {summary: 'n1 has quarantined partition directories that need an operator. See operate/partitions.md.'}}]}
   - name: HoldfastCreateGateClosed
     interval: 1m
@@ -349,7 +349,7 @@ tests:
     alert_rule_test:
       - {eval_time: 5m, alertname: HoldfastPartitionsMissing, exp_alerts: []}
       - {eval_time: 6m, alertname: HoldfastPartitionsMissing, exp_alerts: [
-          {exp_labels: {severity: critical, instance: n1},
+          {exp_labels: {severity: critical, instance: n1, kind: missing},
            exp_annotations: {summary: 'n1 owns partitions whose directories are missing. See operate/partitions.md.'}}]}
   - name: HoldfastPartitionsStranded
     interval: 1m
@@ -364,9 +364,12 @@ tests:
   - name: HoldfastAlarm
     interval: 1m
     input_series:
-      - {series: 'holdfast_alarm{instance="n1",kind="quota"}', values: '0x4 1x30'}
-      - {series: 'holdfast_alarm{instance="n2",kind="unreliable_disk"}', values: '1x35'}
-      - {series: 'holdfast_alarm{instance="n3",kind="short_timers"}', values: '1x35'}
+      - {series: 'holdfast_alarm{instance="n1",kind="quota",severity="critical"}', values: '0x4 1x30'}
+      - {series: 'holdfast_alarm{instance="n4",kind="of_a_later_release",severity="warning"}', values: '0x4 1x30'}
+      - {series: 'holdfast_alarm{instance="n5",kind="disk_full",severity="critical"}', values: '1x35'}
+      - {series: 'holdfast_disk_full{instance="n5"}', values: '1x35'}
+      - {series: 'holdfast_alarm{instance="n2",kind="unreliable_disk",severity="warning"}', values: '1x35'}
+      - {series: 'holdfast_alarm{instance="n3",kind="short_timers",severity="warning"}', values: '1x35'}
     alert_rule_test:
       - {eval_time: 4m, alertname: HoldfastTimersTooShort, exp_alerts: []}
       - {eval_time: 5m, alertname: HoldfastTimersTooShort, exp_alerts: [
@@ -374,6 +377,8 @@ tests:
            exp_annotations: {summary: 'The disk or the links of n3 are too slow for the election timeout. `holdfast health` shows which.'}}]}
       - {eval_time: 5m, alertname: HoldfastAlarm, exp_alerts: []}
       - {eval_time: 6m, alertname: HoldfastAlarm, exp_alerts: [
+          {exp_labels: {severity: warning, instance: n4, kind: of_a_later_release},
+           exp_annotations: {summary: 'n4 has the alarm of_a_later_release. `holdfast health` names the next step.'}},
           {exp_labels: {severity: critical, instance: n1, kind: quota},
            exp_annotations: {summary: 'n1 has the alarm quota. `holdfast health` names the next step.'}}]}
       - {eval_time: 1m, alertname: HoldfastDiskRots, exp_alerts: [
@@ -387,7 +392,7 @@ tests:
     alert_rule_test:
       - {eval_time: 5m, alertname: HoldfastRivalCluster, exp_alerts: []}
       - {eval_time: 6m, alertname: HoldfastRivalCluster, exp_alerts: [
-          {exp_labels: {severity: critical, instance: n1},
+          {exp_labels: {severity: critical, instance: n1, kind: rival},
            exp_annotations: {summary: 'n1 reaches nodes that run a rival cluster. `holdfast health` names them.'}}]}
   - name: HoldfastBackupOld
     interval: 1m

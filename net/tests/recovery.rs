@@ -219,7 +219,7 @@ fn corruption_at_a_start_reaches_the_log_the_metrics_and_health() {
         assert!(
             http(trio.port, "GET", "/metrics", b"")
                 .1
-                .contains("holdfast_alarm{kind=\"unreliable_disk\"} 1")
+                .contains("holdfast_alarm{kind=\"unreliable_disk\",severity=\"warning\"} 1")
         );
         assert_eq!(http(trio.port, "GET", "/readyz", b"").1, "ready\n");
         last_words(&run(&trio, "health --strict"), 1);

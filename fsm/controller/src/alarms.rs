@@ -60,6 +60,25 @@ impl AlarmKind {
         Self::ALL.iter().find(|(_, known)| *known == name).map_or(Self::Other, |(kind, _)| *kind)
     }
 
+    /// The severity of its alert. The metric carries it, so that alert rules need not know every kind.
+    #[must_use]
+    pub const fn severity(self) -> &'static str {
+        match self {
+            Self::Rival
+            | Self::DiskFull
+            | Self::Corrupt
+            | Self::LowSpace
+            | Self::Quota
+            | Self::Stranded
+            | Self::Missing => "critical",
+            Self::MissingLink
+            | Self::Quarantined
+            | Self::ShortTimers
+            | Self::UnreliableDisk
+            | Self::Other => "warning",
+        }
+    }
+
     /// True if the [plan of a repair](crate::repair) decides what to do about it.
     #[must_use]
     pub const fn is_about_partitions(self) -> bool {

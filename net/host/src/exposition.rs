@@ -54,7 +54,7 @@ pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_copies_kept", "gauge", "Partition directories that are not in use but are retained"),
     ("holdfast_copies_quarantined", "gauge", "Retained partition directories that need an operator"),
     ("holdfast_partitions_missing", "gauge", "Partitions of this node whose directory is absent"),
-    ("holdfast_alarm", "gauge", "1 while this node has an alarm, by `kind`"),
+    ("holdfast_alarm", "gauge", "1 while this node has an alarm, by `kind` and `severity`"),
     ("holdfast_partitions_stranded", "gauge", "Partitions on a disk that no connected voter has, by `cluster_id`"),
     ("holdfast_last_backup_timestamp_seconds", "gauge", "Unix time of the last complete export from this node, or 0, by `cluster_id`"),
     ("holdfast_watchers", "gauge", "Open watches of the HTTP API"),

@@ -112,7 +112,8 @@ fn alarm_gauges(node: &Node, out: &mut Samples) {
     for (kind, name) in AlarmKind::ALL {
         if !matches!(kind, AlarmKind::MissingLink | AlarmKind::Stranded | AlarmKind::Other) {
             let is_raised = alarms.iter().any(|alarm| alarm.kind == kind);
-            out.add("holdfast_alarm", &[("kind", name)], u64::from(is_raised));
+            let labels = [("kind", name), ("severity", kind.severity())];
+            out.add("holdfast_alarm", &labels, u64::from(is_raised));
         }
     }
 }

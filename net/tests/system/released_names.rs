@@ -147,6 +147,6 @@ fn alarms_still_exist(release: Release) {
     let kinds = std::fs::read_to_string(dir.path().join("alarm-kinds.txt")).expect("a fixture");
     assert!(!kinds.is_empty());
     for kind in kinds.lines() {
-        assert!(metrics.contains(&format!("holdfast_alarm{{kind=\"{kind}\"}} ")), "{kind}");
+        assert!(metrics.contains(&format!("holdfast_alarm{{kind=\"{kind}\",")), "{kind}");
     }
 }

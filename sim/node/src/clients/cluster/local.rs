@@ -179,7 +179,7 @@ fn gauges(node: &Node, it: &ReplicaStatus, streams: Option<&ReplicaStatus>, serv
         .view()
         .and_then(|view| view.disk_usage())
         .is_some_and(|usage| usage.live >= usage.quota);
-    all[r#"holdfast_alarm{kind="quota"}"#] = u8::from(is_at_quota).into();
+    all[r#"holdfast_alarm{kind="quota",severity="critical"}"#] = u8::from(is_at_quota).into();
     for (group, name, status) in [(0, "metadata", Some(it)), (GROUPS[1], "streams", streams)] {
         let Some(status) = status else { continue };
         let labels = format!(
