@@ -359,6 +359,25 @@ fn strict_health_fails_until_the_restored_nodes_have_joined() {
 }
 
 #[test]
+fn a_waiting_node_does_not_hide_that_a_partition_needs_a_repair() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 2, "orders");
+    trio.wipe(2);
+    trio.start(2, binary(), &[]);
+    next_step(&trio, "replace");
+    done(&run(&trio, "cluster replace n3 --timeout 30"));
+    next_step(&trio, "find_disks");
+    trio.start_seeded(3, &[]);
+    next_step(&trio, "join");
+    let report = stdout(&run(&trio, "health"));
+    assert!(report.contains("Some partitions need a repair, and n4 may have"), "{report}");
+    trio.stop(3);
+    next_step(&trio, "find_disks");
+}
+
+#[test]
 fn a_disk_returns_although_its_node_has_a_second_one() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

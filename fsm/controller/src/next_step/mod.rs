@@ -122,6 +122,8 @@ pub enum NextStep {
     Join(String),
     /// Do what this alarm says.
     Resolve(Alarm),
+    /// Add or stop this waiting node, because a repair needs its list of partitions.
+    AddBeforeRepair(String),
     /// Adopt the newest copies of the partitions.
     Repair,
     /// Revive this topic.
@@ -326,14 +328,17 @@ impl Facts {
         self.groups_without_quorum.iter().cloned().map(NextStep::RecoverGroup).collect()
     }
 
-    /// A connected node that has yet to join has a step of its own.
+    /// A connected node that has yet to join has a step of its own. If it delays a repair, the operator must know.
     fn for_plan(&self) -> Vec<NextStep> {
         let is_waiting = |node: &String| self.waiting.values().any(|name| name == node);
-        let mut steps = partition_steps(&self.plan);
-        steps.retain(
-            |step| !matches!(step, NextStep::StartOrUpgrade { node, .. } if is_waiting(node)),
-        );
-        steps
+        let needs_repair = self.alarms.iter().any(|alarm| alarm.kind.is_about_partitions());
+        let adapt = |step| match step {
+            NextStep::StartOrUpgrade { node, .. } if is_waiting(&node) => {
+                needs_repair.then_some(NextStep::AddBeforeRepair(node))
+            }
+            step => Some(step),
+        };
+        partition_steps(&self.plan).into_iter().filter_map(adapt).collect()
     }
 
     /// Only a voter can own a partition.

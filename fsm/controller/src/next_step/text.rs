@@ -31,6 +31,7 @@ impl NextStep {
             Self::Promote(_) => "promote",
             Self::Join(_) => "join",
             Self::Resolve(_) => "resolve_alarm",
+            Self::AddBeforeRepair(_) => "add_before_repair",
             Self::Repair => "repair",
             Self::Revive(_) => "revive",
             Self::Choose { .. } => "choose_copy",
@@ -49,6 +50,7 @@ impl NextStep {
             | Self::StartNewcomer(_)
             | Self::Inspect { .. }
             | Self::Join(_)
+            | Self::AddBeforeRepair(_)
             | Self::Promote(_)
             | Self::Resolve(_) => self.to_string(),
             _ => format!(
@@ -110,6 +112,10 @@ impl fmt::Display for NextStep {
             Self::Promote(name) => format!("Run {}, so that it can serve its partitions.", cluster("promote", name)),
             Self::Join(name) => format!("Run {}.", cluster("join", name)),
             Self::Resolve(alarm) => format!("Resolve the alarm on {alarm}."),
+            Self::AddBeforeRepair(name) => format!(
+                "Some partitions need a repair, and {name} may have their records. Once {name} has joined, check the \
+                 health again for the repair. If {name} is not meant to join, stop it instead."
+            ),
             Self::Repair => "Run `holdfast partition repair`, which adopts the newest copies.".to_owned(),
             Self::Revive(topic) => revive(topic),
             Self::Choose { partition, node } => choose(partition, node),

@@ -138,6 +138,7 @@ impl<'a> Advised<'a> {
             NextStep::Nothing
             | NextStep::Wait(_)
             | NextStep::AskMember
+            | NextStep::AddBeforeRepair(_)
             | NextStep::RecoverGroup(_) => return,
             NextStep::Start(names) | NextStep::StartForQuorum(names) => {
                 return self.start_stopped(&names);
