@@ -153,6 +153,10 @@ fn a_node_that_missed_a_user_sends_its_status_request_elsewhere() {
     });
     let (status, body) = http_with(port, "GET", "/v1/status", &[&bob], b"");
     assert!(status == 503 && body.contains("ask another node"), "{status} {body}");
+    // A browser asks for the password again only after 401. The header holds `alice:typo`.
+    let (status, body) =
+        http_with(port, "GET", "/", &["authorization: Basic YWxpY2U6dHlwbw=="], b"");
+    assert!(status == 401 && body.contains("ask another node"), "{status} {body}");
 }
 
 #[test]

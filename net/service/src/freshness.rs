@@ -144,6 +144,8 @@ pub(super) async fn identify(
 }
 
 /// Identifies a caller by the last known state. A node that may have missed its user sends it to another node.
+///
+/// A wrong password remains `unauthorized`. A person has typed it, and a browser asks again only after that error.
 pub(super) async fn identify_for_status(
     node: &Node,
     presented: &PresentedCredentials,
@@ -155,10 +157,14 @@ pub(super) async fn identify_for_status(
             && !(node.has_caught_up() && matches!(admission(node), Admission::Serve))
     };
     match node.auth().identify_for_status(node, presented, from).await {
-        Err(why) if may_be_outdated(&why) => Err(Error::not_ready(
-            "this node does not recognize the caller, and its list of users may be outdated; ask another node, or \
-             use --data-dir on its machine",
-        )),
+        Err(mut why) if may_be_outdated(&why) => {
+            let advice = "its list of users may be outdated; ask another node, or use --data-dir on its machine";
+            if matches!(presented, PresentedCredentials::Password { .. }) {
+                why.message = format!("{}. This node is not in sync, so {advice}", why.message);
+                return Err(why);
+            }
+            Err(Error::not_ready(format!("this node does not recognize the caller, and {advice}")))
+        }
         decided => decided,
     }
 }
