@@ -30,6 +30,9 @@ outside() { # outside BINARY
   dpkg-deb --raw-extract "$made/old.deb" "$made/next"
   [ ! -e "$made/next/DEBIAN/preinst" ] || fail 'an upgrade stops the node first'
   [ -e "$made/next/usr/share/man/man1/holdfast-serve.1.gz" ] || fail 'there is no page of the manual'
+  local doc=$made/next/usr/share/doc/holdfast
+  grep -q 'The quorum is lost' "$doc/manual/operate/recovery.md" || fail 'the page that the advice names is missing'
+  grep -q 'Upgrading from' "$doc/NEWS.md" || fail 'the upgrade notes are missing'
   sed -i 's/^Version: .*/Version: 0.0.2/' "$made/next/DEBIAN/control"
   dpkg-deb --root-owner-group --build "$made/next" "$made/new.deb" >/dev/null
   "$scripts/layer.sh" bash "$scripts/package.sh" --inside "$made"
