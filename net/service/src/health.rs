@@ -6,6 +6,7 @@ pub mod links;
 pub(crate) mod local;
 pub mod stop;
 pub(crate) mod sweep;
+pub mod verdict;
 pub mod voters;
 
 use super::report::{ClusterStatus, LocalStatus, MemberStatus};
@@ -149,6 +150,11 @@ impl ReplicaHealth {
 }
 
 impl GroupHealth {
+    /// Its number and its name, for people.
+    pub fn title(&self) -> String {
+        format!("group {} ({})", self.group, self.name)
+    }
+
     fn new(
         (group, name): (u64, &str),
         (leader, term): (Option<String>, u64),

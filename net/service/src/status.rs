@@ -1,6 +1,7 @@
 //! The status of this node, and of the whole cluster.
 
 use super::health::links::{self, Link, LinkReport, Unlinked};
+use super::health::verdict::{self, Verdict};
 use super::health::voters::Configuration;
 use super::health::{self, GroupHealth, Replica, Reports};
 use super::report::{ClusterStatus, DamageView, LocalStatus, MemberStatus, PeerView};
@@ -77,7 +78,7 @@ impl LocalReport {
 
 /// A list of alarms.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct AlarmReport {
+pub struct AlarmReport {
     /// The conditions that need an operator, each after the name of its node. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     alarms: Vec<String>,
@@ -94,7 +95,8 @@ impl AlarmReport {
         }
     }
 
-    pub(super) fn list(&self) -> Vec<Alarm> {
+    /// The alarms with their kinds.
+    pub fn list(&self) -> Vec<Alarm> {
         let alarm = |(position, line): (usize, &String)| {
             let (node, text) = line.split_once(": ").unwrap_or(("", line));
             let kind = self
@@ -110,6 +112,8 @@ impl AlarmReport {
 /// The response for the whole cluster.
 #[derive(Serialize, JsonSchema)]
 pub struct ClusterReport {
+    /// The worst problem of the cluster, as `holdfast health` and the status page show it.
+    verdict: Verdict,
     /// The leader's name, if any member knows one and it responds.
     pub(super) leader: Option<String>,
     /// The highest term that any member reports.
@@ -194,6 +198,9 @@ impl DiskReport {
 pub(super) struct MemberReport {
     #[serde(flatten)]
     pub(super) status: MemberStatus,
+    /// The committed entries of the metadata group that it has yet to apply. Null if it does not respond, or if no
+    /// leader with a majority confirms what is committed.
+    unapplied: Option<u64>,
     #[serde(flatten)]
     build: Build,
 }
@@ -253,7 +260,7 @@ fn local(node: &Node) -> LocalStatus {
         (Phase::Stopped(_), _) => "stopped",
         (Phase::Stopping, _) => "stopping",
         (Phase::Running, Some(replica)) => replica.role.as_str(),
-        (Phase::Waiting(_), _) => "waiting",
+        (Phase::Waiting(_), _) => verdict::WAITING,
         (Phase::Starting | Phase::Running, _) => "starting",
     };
     let index = |get: fn(&ReplicaStatus) -> u64| replica.map(get);
@@ -333,11 +340,17 @@ pub(super) async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterRe
     let status = ClusterStatus { leader, term, cluster, members };
     let reports = Reports::from_iter(responses.iter().map(LocalReport::replicas));
     let (raft_groups, levels) = (health::assess(&status, &reports), node.levels());
+    let verdict = Verdict::of(&status, &raft_groups, &alarms);
+    let commit = verdict::confirmed_commit(&status, &raft_groups);
     let ClusterStatus { leader, term, cluster, members } = status;
-    let with_build =
-        |status: MemberStatus| MemberReport { build: Build::of(&levels, &status.member), status };
-    let members = members.into_iter().map(with_build).collect();
+    let describe = |status: MemberStatus| MemberReport {
+        unapplied: commit.zip(status.applied).map(|(all, applied)| all.saturating_sub(applied)),
+        build: Build::of(&levels, &status.member),
+        status,
+    };
+    let members = members.into_iter().map(describe).collect();
     ClusterReport {
+        verdict,
         leader,
         term,
         cluster,

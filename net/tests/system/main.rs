@@ -8,6 +8,9 @@ mod broker;
 mod cert;
 mod certificates;
 mod changes;
+#[expect(dead_code, reason = "the simulator's pages use the rest")]
+#[path = "../../../sim/tests/system/browser/chromium.rs"]
+mod chromium;
 mod client_tools;
 mod cluster;
 #[path = "../common/mod.rs"]

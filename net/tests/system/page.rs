@@ -1,84 +1,133 @@
-//! The status page, tested in a browser if one is installed.
+//! The status page of real nodes in Chromium. The target `long` shows it every kind of alarm.
 
-use crate::common::{Cluster, eventually, http};
-use crate::prerequisite;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::path::Path;
-use std::process::Command;
+use crate::chromium::Chromium;
+use crate::common::users::administer;
+use crate::common::{Cluster, PASSWORD, binary, done, fed, http, single, sleep, text};
+use serde_json::json;
+use std::io::Write;
+use std::net::TcpStream;
+use std::time::Duration;
 
-/// What a browser shows of the page once its script has run; `None` where there is no browser. A picture of it
-/// is left in `target/tmp`.
-fn shown(url: &str) -> Option<String> {
-    let profile = tempfile::tempdir().expect("a directory");
-    let mut browser = Command::new("chromium");
-    browser.args([
-        "--headless",
-        "--disable-gpu",
-        "--disable-quic",
-        "--no-first-run",
-        "--disable-background-networking",
-        "--disable-component-update",
-        "--disable-sync",
-        "--virtual-time-budget=4000",
-        "--dump-dom",
-    ]);
-    if rustix::process::geteuid().is_root() {
-        // Chromium does not start as root otherwise.
-        browser.arg("--no-sandbox");
-    }
-    let picture = Path::new(env!("CARGO_TARGET_TMPDIR")).join("status-page.png");
-    browser.arg("--window-size=1100,480").arg(format!("--screenshot={}", picture.display()));
-    browser.arg(format!("--user-data-dir={}", profile.path().display())).arg(url);
-    match browser.output() {
-        Ok(output) => Some(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Err(e) => {
-            prerequisite::missing(&format!("a browser (chromium: {e})"), "install chromium");
-            None
-        }
-    }
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}/")
+}
+
+fn visit(page: &mut Chromium, url: &str) {
+    page.call("Page.navigate", &json!({ "url": url }));
+}
+
+/// Waits for a headline that contains these words.
+fn shows(page: &mut Chromium, urgency: &str, words: &str) {
+    page.wait_for(&format!("q('#verdict.{urgency}')?.textContent.includes({words:?})"));
+}
+
+/// Waits until the page has displayed a later response.
+fn refreshes(page: &mut Chromium) {
+    let age = page.evaluate("q('#age').textContent");
+    page.wait_for(&format!("q('#age').textContent !== {age}"));
 }
 
 #[test]
-fn the_page_shows_healthy_and_unhealthy_members() {
+fn the_page_outlives_its_node_and_claims_nothing_without_evidence() {
+    let Some(mut page) = Chromium::open("about:blank") else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let mut trio = Cluster::of_three(dir.path(), &[]);
-    let (status, page) = http(trio.port, "GET", "/", b"");
+    let (status, html) = http(trio.port, "GET", "/", b"");
     assert_eq!(status, 200);
-    assert!(!page.contains("<script>") && page.contains("status.js"), "no script within: {page}");
-    let url = format!("http://127.0.0.1:{}/", trio.port);
-    if shown(&url).is_none() {
-        return;
-    }
-    // On a busy machine a member may respond too late for one poll, and the page then rightly reports it.
-    let shows = |text: &str| eventually(text, || shown(&url).filter(|page| page.contains(text)));
-    shows("All 3 members are healthy");
+    assert!(!html.contains("<script>") && html.contains("status.js"), "no script within: {html}");
+    visit(&mut page, &url(trio.port));
+    shows(&mut page, "ok", "All 3 members are healthy");
+    page.wait_for("q('#members').textContent.split('up to date').length === 4");
+    page.wait_for("q('#facts meter').max > 0 && document.title === '✓ Holdfast'");
+    page.screenshot("status-page.png");
+
+    trio.kill(0);
+    shows(&mut page, "critical", "Cannot load the status");
+    page.screenshot("status-dead-node.png");
+    let links = page.evaluate("[...document.querySelectorAll('#members a')].map(it => it.href)");
+    assert_eq!(links, json!([0, 1, 2].map(|node| url(trio.port + node))));
+    assert_eq!(page.evaluate("/up to date|leader/.test(q('main').textContent)"), false);
+
+    trio.kill(1);
     trio.kill(2);
-    shows("n3 is unhealthy");
-    let page = eventually("the page loses its node", || {
-        shown(&serves_one_status(trio.port))
-            .filter(|page| page.contains("updated at") && page.contains("Cannot load"))
-    });
-    assert!(!page.contains("up to date") && !page.contains("leader"), "{page}");
+    trio.start(0, binary(), &[]);
+    shows(&mut page, "critical", "no leader");
+    page.wait_for("q('#members').textContent.includes('lag unknown, applied index')");
+    page.wait_for("q('#steps').textContent.includes('Start n2, n3')");
+    page.screenshot("status-survivor.png");
+    assert_eq!(page.evaluate("q('main').textContent.includes('up to date')"), false);
 }
 
-/// The URL of a proxy for a node, which stops listening when the page polls for the second time.
-fn serves_one_status(port: u16) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}/", listener.local_addr().expect("it is bound"));
-    std::thread::spawn(move || {
-        let mut has_served = false;
-        for mut stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: String = lines.take_while(|line| !line.is_empty()).collect();
-            let Some(path) = head.split(' ').nth(1) else { continue };
-            if path == "/v1/status" && std::mem::replace(&mut has_served, true) {
-                return;
-            }
-            let (status, body) = http(port, "GET", path, b"");
-            // The browser may have cancelled the request.
-            drop(write!(stream, "HTTP/1.0 {status} -\r\n\r\n{body}"));
-        }
-    });
-    url
+#[test]
+fn a_waiting_node_is_no_outage_and_its_command_stays_selected() {
+    let Some(mut page) = Chromium::open("about:blank") else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::of_one(dir.path(), &[]);
+    cluster.start_seeded(1, &[]);
+    visit(&mut page, &url(cluster.port));
+    page.wait_for("q('#steps code') && (getSelection().selectAllChildren(q('#steps code')), true)");
+    refreshes(&mut page);
+    assert_eq!(page.evaluate("String(getSelection())"), "holdfast cluster join n2");
+
+    visit(&mut page, &url(cluster.port + 1));
+    shows(&mut page, "warning", "waits to be added");
+    page.wait_for("q('#steps').textContent.includes('Ask a member')");
+    page.screenshot("status-empty-node.png");
+}
+
+#[test]
+fn a_hidden_tab_shows_no_tick_and_reports_a_failure() {
+    let Some(mut page) = Chromium::open("about:blank") else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let (node, port) = single(dir.path(), &[]);
+    visit(&mut page, &url(port));
+    page.wait_for("document.title === '✓ Holdfast'");
+    page.call("Target.createTarget", &json!({ "url": "about:blank" }));
+    page.wait_for("document.hidden && document.title === 'Holdfast'");
+    drop(node);
+    page.wait_for("document.hidden && document.title === '✗ Holdfast'");
+}
+
+/// Asserts that the page gives this reason for a rejection, and then sends no further request.
+fn is_rejected(page: &mut Chromium, reason: &str) {
+    shows(page, "critical", "rejected");
+    page.wait_for(&format!("q('#reason').textContent.includes({reason:?})"));
+    page.evaluate("window.sent = 0; window.fetch = () => new Promise(() => window.sent++); 0");
+    // Longer than the pause between two polls.
+    sleep(Duration::from_millis(1500));
+    assert_eq!(page.evaluate("window.sent"), 0);
+}
+
+/// True if the response to an anonymous request with these header lines makes a browser ask for a password.
+fn prompts(port: u16, headers: &str) -> bool {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    write!(stream, "GET /v1/status HTTP/1.0\r\nhost: 127.0.0.1\r\n{headers}\r\n").expect("sent");
+    let response = std::io::read_to_string(stream).expect("a response");
+    assert_eq!(response.split(' ').nth(1), Some("401"), "{response}");
+    response.contains("www-authenticate: Basic")
+}
+
+#[test]
+fn credentials_in_the_url_work_until_the_grant_or_the_password_changes() {
+    let Some(mut page) = Chromium::open("about:blank") else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = dir.path();
+    let (_node, port) = single(data, &[]);
+    administer(data, "user add root --admin");
+    administer(data, "role set watch --grant read:cluster");
+    administer(data, "user add bob --role watch");
+    assert!(prompts(port, ""));
+    assert!(!prompts(port, "x-requested-with: fetch\r\n"));
+    let url = format!("http://bob:{}@127.0.0.1:{port}/", PASSWORD.replace(' ', "%20"));
+    visit(&mut page, &url);
+    shows(&mut page, "ok", "healthy");
+    administer(data, "role set watch --grant read:export");
+    is_rejected(&mut page, "read:cluster");
+    page.screenshot("status-rejected.png");
+
+    administer(data, "role set watch --grant read:cluster");
+    visit(&mut page, &url);
+    shows(&mut page, "ok", "healthy");
+    done(&fed(data, &["user", "password", "bob", "--data-dir", text(data)], "another password"));
+    is_rejected(&mut page, "the password is wrong");
 }
