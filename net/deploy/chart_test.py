@@ -347,6 +347,12 @@ class Restore(unittest.TestCase):
             self.assertLess(script.index("--dry-run"), script.index("--set-aside"))
             self.assertEqual(script.count("--accept-returning-access"), 2 * consent)
 
+    def test_a_surviving_volume_is_compared_with_the_image(self):
+        existing = [claim("images"), *data_claims(2)]
+        with self.assertRaisesRegex(Rejected, "set restorePod to one of"):
+            install(existing, restore="images/a.image", restorePod=2)
+        install(existing, restore="images/a.image", restorePod=2, acceptReturningAccess=True)
+
     def test_only_a_missing_claim_is_created(self):
         for count in [0, 1]:
             objects = install([claim("images"), *data_claims(count)], restore="images/a.image", restorePod=0)

@@ -60,6 +60,11 @@ stringData: { {{- $key }}: {{ randAlphaNum 48 | quote }}}
 {{- fail (printf "restore needs a stopped cluster: wait until the pod %s is gone" .) }}
 {{- end }}
 {{- end }}
+{{- /* Only the importing pod compares the image with its state, so it must have one if any pod does. */}}
+{{- $hasConsent := eq (toString .Values.acceptReturningAccess) "true" }}
+{{- if and $pods (not (has $first $pods)) (not $hasConsent) }}
+{{- fail (printf "restore: %s has no volume, so nothing would show which revoked access returns: set restorePod to one of %v, or acceptReturningAccess=true" $first $pods) }}
+{{- end }}
 {{- /* A hook replaces an object of its name, so the claim must be known to be missing. */}}
 {{- if and $connected (not (has $first $pods)) }}
 ---
@@ -72,7 +77,7 @@ metadata:
 spec: {{- include "holdfast.claim" .Values.storage | nindent 2 }}
 {{- end }}
 {{- range $index, $pod := prepend $pods $first | uniq }}
-{{- $consent := ternary " --accept-returning-access" "" (eq (toString $.Values.acceptReturningAccess) "true") }}
+{{- $consent := ternary " --accept-returning-access" "" $hasConsent }}
 {{- $mountsSource := and (eq $pod $first) (not $inPlace) }}
 ---
 apiVersion: batch/v1
