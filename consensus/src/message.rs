@@ -40,7 +40,8 @@ pub enum Message {
         term: Term,
         /// The leader's last entry. A receiver that lacks it ignores the request.
         last: LogId,
-        /// How long the request is valid, in microseconds from receipt.
+        /// How long the request is valid, in microseconds from receipt. The highest value also says
+        /// that the leader is unfit to lead.
         within: Micros,
     },
     /// AppendEntries (Raft 5.3). A request without entries is a heartbeat.
@@ -251,6 +252,10 @@ impl Message {
         matches!(self, Self::Forward { .. } | Self::ReadIndex { .. } | Self::Confirm { .. })
     }
 }
+
+/// The `within` of a [`Message::TimeoutNow`] from a leader that is unfit to lead, for example because
+/// its disk has stalled. A build without this feature sees an ordinary transfer with time left.
+pub(crate) const UNFIT: Micros = Micros::MAX;
 
 /// The round of a message that confirms nothing. A leader's rounds start at one.
 pub(crate) const NO_ROUND: u64 = 0;

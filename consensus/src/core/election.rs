@@ -13,7 +13,7 @@
 //! state* is the paper's `currentTerm` and `votedFor`. `set_hard` changes it in memory and starts a
 //! disk write, which completes in a later step. A `Transition` names the next role, and
 //! `transition` calls the matching `become_*` function. Election timeouts are random, between
-//! `election_min` and `election_max`, and grow while elections fail (`timeouts.rs`). `can_campaign`
+//! `election_min` and `election_max`, and grow in a slow cluster (`timeouts.rs`). `can_campaign`
 //! is true for a voter with a working disk and no corrupt entries. `observe`, `mark` and
 //! `drop_with` only report events. `send_urgent` sends a message now, ahead of bulk data.
 //! `membership` returns the current configuration's log index and the configuration itself.
@@ -44,7 +44,7 @@ use super::transfer::Applying;
 use crate::duty::rollback::VoteFloor;
 use crate::event::Event;
 use crate::marks::Dropped;
-use crate::message::{EARLY, Message};
+use crate::message::{EARLY, Message, UNFIT};
 use crate::quorum::{self, Verdict};
 use crate::types::{HardState, LogId, MemberId, Micros, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -381,6 +381,8 @@ impl Core {
             // acknowledgements to later leaders. The previous term's leader relinquished its lease
             // to request this election, so no delay is needed.
             self.shared.lease_grants.release(Term(request.term.0.saturating_sub(1)));
+            // Only the candidate is told whether that leader was unfit.
+            self.shared.handed_over_by = self.shared.leader.or(self.shared.handed_over_by);
         }
         if request.pre {
             self.on_pre_vote(from, request, sticky);
@@ -469,6 +471,7 @@ impl Core {
         // leader steps down as soon as it sees the new term. The leader relinquished its read lease
         // before sending TimeoutNow, so this member need not wait for that lease to expire.
         shared.lease_grants.release(shared.term());
+        shared.handed_over_by = (within != UNFIT).then_some(from);
         self.transition(Transition::Campaign { transfer: true });
     }
 }

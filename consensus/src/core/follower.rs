@@ -30,7 +30,7 @@ use crate::fault::StopReason;
 use crate::marks::Dropped;
 use crate::message::{Conflict, Message};
 use crate::traits::Contact;
-use crate::types::{Body, Index, LogId, MemberId, Micros, Term};
+use crate::types::{Body, Index, LogId, MemberId, Term};
 
 /// The arguments of an AppendEntries request of the current term (Raft figure 2).
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ impl Core {
         }
         let new_leader = self.shared.leader != Some(from);
         if append.own_term {
-            self.shared.timeouts.on_commit(self.shared.now);
+            self.shared.timeouts.on_term_committed();
         }
         self.follow_leader(from);
         let shared = &mut self.shared;
@@ -130,8 +130,7 @@ impl Core {
         }
         let shared = &mut self.shared;
         shared.set_leader(Some(leader));
-        let silence = shared.leader_seen_at.map_or(Micros::MAX, |at| shared.now - at);
-        shared.timeouts.on_contact(silence, shared.now);
+        shared.timeouts.follow_commit_time(shared.now);
         shared.leader_seen_at = Some(shared.now);
         shared.backoff_until = 0;
         let deadline = shared.election_deadline();

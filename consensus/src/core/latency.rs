@@ -32,6 +32,7 @@ impl Latency {
 pub(crate) struct Stopwatch {
     /// The number of the timed operation, and when it started.
     running: Option<(u64, Micros)>,
+    measured_at: Micros,
     pub(crate) latency: Latency,
 }
 
@@ -44,7 +45,18 @@ impl Stopwatch {
     pub(crate) fn on_complete(&mut self, through: u64, now: Micros) {
         if let Some((_, started_at)) = self.running.take_if(|(number, _)| *number <= through) {
             self.latency.record(now - started_at);
+            self.measured_at = now;
         }
+    }
+
+    /// Stops timing the current operation, without a result.
+    pub(crate) const fn cancel(&mut self) {
+        self.running = None;
+    }
+
+    /// When the last timed operation completed.
+    pub(crate) const fn measured_at(&self) -> Micros {
+        self.measured_at
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) struct Leader {
     /// The index of the configuration entry from which `peers` was built.
     pub(crate) peers_config_index: Option<Index>,
     /// When to check next that a quorum still replies. Replies can only postpone this deadline, so
-    /// it is recomputed only when it passes or the configuration changes.
+    /// it is recomputed only when it passes, the configuration changes or the timeouts shrink.
     pub(crate) quorum_check_at: Micros,
     /// The last round sent in this term. Every request that needs a reply takes the next number.
     pub(crate) round: u64,
@@ -289,6 +289,7 @@ impl Leader {
         if self.resign_deadline(shared).is_some_and(|at| shared.now >= at) {
             return Transition::StepDown(StepDown::WriteStalled);
         }
+        self.adapt_timeouts(shared);
         if self.has_lost_quorum(shared) {
             return Transition::StepDown(StepDown::LostQuorum);
         }
@@ -299,11 +300,6 @@ impl Leader {
         self.expire_transfer(shared);
         if shared.now >= self.heartbeat_at {
             self.heartbeat_at = shared.now + shared.config.heartbeat;
-            if shared.timeouts.have_grown() {
-                shared.timeouts.on_contact(shared.now - self.quorum_contact(shared), shared.now);
-                // The timeouts may have become shorter.
-                self.quorum_check_at = 0;
-            }
             self.broadcast_heartbeat(shared);
         }
         Transition::Stay
@@ -382,6 +378,15 @@ impl Leader {
             self.quorum_check_at = self.quorum_deadline(shared);
         }
         shared.now >= self.quorum_check_at
+    }
+
+    /// Holdfast extension: check-quorum uses the current election timeout (`timeouts.rs`).
+    fn adapt_timeouts(&mut self, shared: &mut Shared) {
+        let before = shared.timeouts.max();
+        shared.timeouts.follow_commit_time(shared.now);
+        if shared.timeouts.max() < before {
+            self.quorum_check_at = 0;
+        }
     }
 
     fn quorum_deadline(&self, shared: &Shared) -> Micros {
@@ -474,9 +479,7 @@ impl Leader {
             // quorum that acknowledged this entry.
             self.reads.own_term_committed(index);
             shared.lease_grants.release_before(shared.term());
-            shared.timeouts.on_commit(shared.now);
-            // The timeouts may have become shorter.
-            self.quorum_check_at = 0;
+            shared.timeouts.on_term_committed();
         }
     }
 

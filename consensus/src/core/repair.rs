@@ -40,7 +40,7 @@ use crate::event::{Event, StepDown};
 use crate::fault::StopReason;
 use crate::io::Effect;
 use crate::marks::{Dropped, Mark};
-use crate::message::{Message, REPAIR_WANTS_MAX};
+use crate::message::{Message, REPAIR_WANTS_MAX, UNFIT};
 use crate::types::{Entry, Index, LogId, MemberId, Micros, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -454,7 +454,7 @@ impl Core {
         let shared = &mut self.shared;
         match &self.role {
             Role::Leader(leader) => {
-                leader.send_timeout_now_to_caught_up(shared);
+                leader.send_timeout_now_to_caught_up(UNFIT, shared);
                 self.step_down(why);
             }
             Role::Candidate(_) | Role::PreCandidate(_) => self.become_follower(),

@@ -59,6 +59,8 @@ pub(crate) struct Shared {
     pub(crate) leader: Option<MemberId>,
     /// When the last message from that leader arrived, for leader stickiness.
     pub(crate) leader_seen_at: Option<Micros>,
+    /// The last leader that handed over without having failed, until it leads again.
+    pub(crate) handed_over_by: Option<MemberId>,
     /// The leader's latest commit index and when it arrived, for staleness checks.
     pub(crate) contact: Option<Contact>,
     /// True while disk space is low: the log cannot allocate another segment.
@@ -131,6 +133,7 @@ impl Shared {
             commit,
             leader: None,
             leader_seen_at: None,
+            handed_over_by: None,
             contact: None,
             low_disk: false,
             disk_full: false,
@@ -215,6 +218,7 @@ impl Shared {
             return;
         }
         self.commit = through.index;
+        self.timeouts.on_commit(through.index, self.now);
         self.effects.push(Effect::Commit { through });
         self.observe(Event::Committed { through });
     }
@@ -253,6 +257,7 @@ impl Shared {
     pub(crate) fn append(&mut self, entries: Entries) {
         let (old, _) = self.log.membership();
         self.log.append(&entries);
+        self.timeouts.on_append(self.log.last().index, self.now);
         self.disk.stage_append(entries);
         let (at, _) = self.log.membership();
         if at != old {
@@ -322,6 +327,7 @@ impl Shared {
             self.leaderless_since = self.now;
         }
         self.leader = leader;
+        self.handed_over_by.take_if(|member| Some(*member) == leader);
         self.observe(Event::Leader { leader, term: self.hard.term });
     }
 

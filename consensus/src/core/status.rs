@@ -47,7 +47,7 @@ impl Core {
         members.filter(|m| leader.keeps_up(*m, now, &self.shared)).collect()
     }
 
-    /// The longest election timeout now. It exceeds the configured one after failed elections.
+    /// The longest election timeout now. It exceeds the configured one while elections fail or commits are slow.
     #[doc(hidden)]
     #[must_use]
     pub const fn election_timeout(&self) -> Micros {

@@ -24,7 +24,7 @@ use super::progress::Progress;
 use super::role::Role;
 use super::shared::Shared;
 use crate::marks::{Dropped, Mark};
-use crate::message::Message;
+use crate::message::{Message, UNFIT};
 use crate::types::{LogId, MemberId, Micros};
 
 /// How well a driver keeps up with the committed entries.
@@ -96,7 +96,8 @@ impl Leader {
         }
         transfer.timeout_now_sent_at = Some(shared.now);
         self.lease.relinquish();
-        let within = transfer.deadline.saturating_sub(shared.now);
+        let left = transfer.deadline.saturating_sub(shared.now);
+        let within = if left > 0 && shared.is_unfit() { UNFIT } else { left };
         shared.send_urgent(to, Message::TimeoutNow { term: shared.term(), last, within });
     }
 
@@ -125,8 +126,7 @@ impl Leader {
     /// decline. After an election timeout, the next voter gets the offer.
     pub(crate) fn transfer_if_unfit(&mut self, shared: &mut Shared) {
         let is_stalled = shared.applying == Applying::Stalled;
-        let is_unfit = shared.low_disk || is_stalled;
-        if !is_unfit || self.transfer.is_some() || shared.now < self.transfer_retry_at {
+        if !shared.is_unfit() || self.transfer.is_some() || shared.now < self.transfer_retry_at {
             return;
         }
         let may_do_better = |member, peer: &Progress| {
@@ -163,12 +163,15 @@ impl Leader {
 
     /// Sends TimeoutNow to a voter that has the entire log. Returns false if there is none.
     /// Otherwise the caller must step down, which ends the lease.
-    pub(crate) fn send_timeout_now_to_caught_up(&self, shared: &mut Shared) -> bool {
+    pub(crate) fn send_timeout_now_to_caught_up(
+        &self,
+        within: Micros,
+        shared: &mut Shared,
+    ) -> bool {
         let last = shared.log.last();
         let Some(to) = self.notified_or_best_successor(shared, |p| p.matched == last) else {
             return false;
         };
-        let within = shared.config.election_max;
         shared.send_urgent(to, Message::TimeoutNow { term: shared.term(), last, within });
         true
     }
@@ -182,8 +185,7 @@ impl Leader {
     pub(crate) fn send_timeout_now_to_best(&self, shared: &mut Shared) {
         let Some(to) = self.notified_or_best_successor(shared, |_| true) else { return };
         let last = self.peers.get(&to).map_or(LogId::default(), |p| p.matched);
-        let within = shared.config.election_max;
-        shared.send_urgent(to, Message::TimeoutNow { term: shared.term(), last, within });
+        shared.send_urgent(to, Message::TimeoutNow { term: shared.term(), last, within: UNFIT });
     }
 
     /// Aborts the transfer if the target has not taken over in time.
@@ -195,7 +197,22 @@ impl Leader {
     }
 }
 
+impl Shared {
+    /// True if a leader in this state looks for a successor.
+    fn is_unfit(&self) -> bool {
+        self.low_disk || self.applying == Applying::Stalled
+    }
+}
+
 impl Core {
+    /// The last leader that handed over without having failed, such as for a shutdown or on request.
+    /// It is forgotten when that member leads again.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn handed_over_by(&self) -> Option<MemberId> {
+        self.shared.handed_over_by
+    }
+
     /// Records how well the driver applies entries. The next step acts on it.
     #[doc(hidden)]
     pub const fn report_applying(&mut self, applying: Applying) {

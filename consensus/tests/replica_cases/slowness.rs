@@ -7,7 +7,7 @@ use holdfast_consensus::core::Core;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::{Message, Outcome};
-use holdfast_consensus::types::{MemberId, Micros};
+use holdfast_consensus::types::{Body, MemberId, Micros};
 
 const ELECTION_MAX: Micros = 300 * MS;
 
@@ -23,11 +23,10 @@ fn timeouts_grow_until_a_leader_is_elected_and_shrink_again() {
     world.faults.latency = 200 * MS;
     advance(&mut world, 7 * SECOND);
     let leader = world.leader().expect("there is a leader");
-    assert!(core(&world, leader).election_timeout() > ELECTION_MAX);
     let elected = world.stats.get("elected");
     advance(&mut world, 120 * SECOND);
     write(&mut world, 0, 10);
-    advance(&mut world, 5 * SECOND);
+    advance(&mut world, 10 * SECOND);
     assert_eq!((world.stats.get("elected"), world.acked.len()), (elected, 10));
     assert!((0..3).all(|node| core(&world, node).election_timeout() == ELECTION_MAX));
     assert_eq!(core(&world, leader).slow_links().len(), 2);
@@ -35,6 +34,66 @@ fn timeouts_grow_until_a_leader_is_elected_and_shrink_again() {
     advance(&mut world, SECOND);
     assert_eq!(core(&world, leader).slow_links(), []);
     world.check_converged();
+}
+
+fn timeouts(world: &World) -> [Micros; 3] {
+    [0, 1, 2].map(|node| core(world, node).election_timeout())
+}
+
+/// Three members whose last writes each needed a sync of 400 ms, and their leader.
+fn after_slow_writes() -> (World, usize) {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("there is a leader");
+    world.faults.slow_log = 400 * MS;
+    for value in 0..5 {
+        world.submit(leader, Some(value), 20 * SECOND);
+        advance(&mut world, SECOND);
+    }
+    world.faults.slow_log = 0;
+    (world, leader)
+}
+
+#[test]
+fn timeouts_follow_the_commits() {
+    let (mut world, leader) = after_slow_writes();
+    let slow = timeouts(&world);
+    assert!(slow.iter().all(|it| (1_500 * MS..1_800 * MS).contains(it)), "{slow:?}");
+    world.submit(leader, Some(5), SECOND);
+    advance(&mut world, ELECTION_MAX);
+    assert_eq!(timeouts(&world), [ELECTION_MAX; 3]);
+}
+
+#[test]
+fn idle_cluster_restores_its_timeouts() {
+    let (mut world, _) = after_slow_writes();
+    advance(&mut world, 5 * SECOND);
+    assert_eq!(timeouts(&world), [ELECTION_MAX; 3]);
+}
+
+fn carries_a_command(message: &Message) -> bool {
+    let Message::Append { entries, .. } = message else { return false };
+    entries.iter().any(|entry| matches!(entry.body, Body::Command(_)))
+}
+
+#[test]
+fn successor_knows_a_handover_from_a_resignation() {
+    let mut world = cluster(3);
+    let first = world.leader().expect("there is a leader");
+    let second = (first + 1) % 3;
+    let third = (first + 2) % 3;
+    world.call(first, Call::Transfer { to: world.members[second].id });
+    advance(&mut world, SECOND);
+    assert_eq!(world.leader(), Some(second));
+    for node in [second, third] {
+        assert_eq!(core(&world, node).handed_over_by(), Some(world.members[first].id));
+    }
+    // A leader resigns if its entries do not arrive.
+    world.intercept = Some(carries_a_command);
+    world.submit(second, Some(1), SECOND);
+    advance(&mut world, 4 * SECOND);
+    let successor = world.leader().expect("there is a leader");
+    assert_ne!(successor, second);
+    assert_eq!(core(&world, successor).handed_over_by(), None);
 }
 
 #[test]

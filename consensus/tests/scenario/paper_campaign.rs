@@ -170,26 +170,21 @@ fn candidate_allows_for_voters_with_a_disk_like_its_own() {
 
 #[test]
 fn check_quorum_follows_the_timeouts_as_they_shrink() {
-    // The quorum falls silent at each heartbeat in turn, once just after the timeouts have shrunk.
-    for heartbeats in 115..135 {
-        let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+    let mut rig = Rig::follower(3, 5, &[(4, 1)]);
+    rig.expire();
+    rig.deliver(B, vote(6, true, 6, true));
+    rig.sync();
+    rig.elect(3, 7);
+    rig.sync();
+    rig.after(200_000);
+    assert_eq!(rig.core.election_timeout(), 600_000);
+    rig.deliver(B, ack(7, 1, (7, 2)));
+    let answered_at = rig.now;
+    while rig.core.role() == RoleKind::Leader {
         rig.expire();
-        rig.deliver(B, vote(6, true, 6, true));
-        rig.sync();
-        rig.elect(3, 7);
-        rig.sync();
-        rig.after(200_000);
-        rig.deliver(B, ack(7, 1, (7, 2)));
-        assert_eq!(rig.core.election_timeout(), 600_000);
-        for _ in 0..heartbeats {
-            rig.after(50_000);
-            rig.deliver(B, ack(7, 1, (7, 2)));
-        }
-        while rig.core.role() == RoleKind::Leader {
-            rig.expire();
-            assert!(rig.core.next_deadline() > Some(rig.now), "after {heartbeats} heartbeats");
-        }
+        assert!(rig.core.next_deadline() > Some(rig.now));
     }
+    assert_eq!(rig.now - answered_at, 300_000);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::fmt::{self, Display};
 pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_ready", "gauge", "1 if the node is ready, as reported by /readyz"),
     ("holdfast_term", "gauge", "Current term of the metadata group"),
+    ("holdfast_election_timeout_seconds", "gauge", "Longest election timeout of the metadata group now; above `election_max_ms` while elections fail or commits are slow"),
     ("holdfast_is_leader", "gauge", "1 if this node is the leader of the metadata group"),
     ("holdfast_leader_known", "gauge", "1 if this node knows a leader of the metadata group"),
     ("holdfast_lease", "gauge", "1 while this leader serves linearizable reads from its lease"),
@@ -47,6 +48,7 @@ pub const FAMILIES: &[(&str, &str, &str)] = &[
     ("holdfast_group_ready", "gauge", "1 if the additional Raft group is ready on this node, by `group`; 0 while a new voter does not yet vote in it"),
     ("holdfast_group_is_leader", "gauge", "1 if this node is the leader of the additional Raft group, by `group`"),
     ("holdfast_group_term", "gauge", "Current term of the additional Raft group, by `group`"),
+    ("holdfast_group_election_timeout_seconds", "gauge", "Longest election timeout of the additional Raft group now, by `group`"),
     ("holdfast_group_commit_index", "gauge", "Commit index of the additional Raft group, by `group`"),
     ("holdfast_group_last_applied_index", "gauge", "Last applied index of the additional Raft group, by `group`"),
     ("holdfast_group_events_total", "counter", "Replica events of the additional Raft group, by `group`, `group_name` and `kind` (as for the metadata group, except caller_left)"),

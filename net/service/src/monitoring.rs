@@ -59,6 +59,11 @@ impl Service {
             gauges_of_group(group, &mut out);
             node.metrics().sample_group(group.group, &group.name, &mut out);
         }
+        for (group, handle) in node.groups().handles() {
+            let seconds = handle.state.get().election_timeout_seconds();
+            let number = group.to_string();
+            out.add("holdfast_group_election_timeout_seconds", &[("group", &number)], seconds);
+        }
         cluster_gauges(node, &groups, &mut out);
         survey_gauges(&self.node, &mut out).await;
         alarm_gauges(node, &mut out);

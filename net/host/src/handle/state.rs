@@ -45,6 +45,12 @@ pub struct Published {
     /// The members that have recently made its entries durable, itself included. Empty unless it is the leader.
     #[doc(hidden)]
     pub keeping_up: Vec<MemberId>,
+    /// Its longest election timeout now, or zero before the replica runs.
+    #[doc(hidden)]
+    pub election_timeout: Micros,
+    /// The last leader that handed over without having failed.
+    #[doc(hidden)]
+    pub handed_over_by: Option<MemberId>,
     /// The fastest of its recent log writes, if all took longer than the shortest election timeout.
     #[doc(hidden)]
     pub slow_disk: Option<Micros>,
@@ -71,6 +77,8 @@ impl Published {
             leads_since: None,
             write_stalled: false,
             keeping_up: Vec::new(),
+            election_timeout: 0,
+            handed_over_by: None,
             slow_disk: None,
             written_at: 0,
             slow_links: Vec::new(),
@@ -82,6 +90,13 @@ impl Published {
     #[doc(hidden)]
     pub const fn is_ending(&self) -> bool {
         matches!(self.phase, Phase::Stopping | Phase::Stopped(_))
+    }
+
+    /// Its longest election timeout, as the metrics show it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn election_timeout_seconds(&self) -> f64 {
+        std::time::Duration::from_micros(self.election_timeout).as_secs_f64()
     }
 
     /// The term that this member leads.

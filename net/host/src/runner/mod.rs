@@ -467,6 +467,8 @@ impl<M: StateMachine> Runner<M> {
             p.dispute = dispute;
             p.write_stalled = core.write_stalled();
             p.keeping_up = core.keeping_up(self.now);
+            p.election_timeout = core.election_timeout();
+            p.handed_over_by = core.handed_over_by();
             p.slow_disk = core.slow_disk();
             if p.replica.as_ref().is_some_and(|before| before.durable != status.durable) {
                 p.written_at = self.now;
