@@ -52,7 +52,7 @@ impl Fault {
 }
 
 /// The lasting faults of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Lasting {
     /// The delay is added to each write of a log.
     syncs: Fault,

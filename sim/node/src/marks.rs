@@ -24,6 +24,7 @@ pub const MARKS: &[&str] = &[
     "cursor-changed",
     "cut-off",
     "day-passed",
+    "death-after-slowness",
     "death-during-slowness",
     "dispute-copied",
     "dispute-decided",

@@ -2,14 +2,13 @@
 //! cluster that is fast again.
 //!
 //! - A voter does not time out before it has sent its vote.
-//! - After a term that committed within an election timeout, a follower waits no longer than configured.
+//! - The timeouts stay within the limit of `timeout_limit.rs`, and a follower waits no longer for its leader.
 
 use super::Verdict;
-use super::step::{Effect, Input, Step};
+use super::step::{Effect, Step};
+use holdfast_consensus::Micros;
 use holdfast_consensus::event::{Event, RoleKind};
-use holdfast_consensus::message::Message;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Micros, Term};
 
 const PROPERTY: &str = "voting";
 
@@ -17,40 +16,26 @@ const PROPERTY: &str = "voting";
 pub(super) struct ElectionTimer {
     /// True while the member has voted for another one, and has neither said so nor found a leader.
     owes_vote: bool,
-    /// When the member entered its term.
-    entered_at: Option<Micros>,
-    /// The term of an append in this step whose leader has committed an entry.
-    committed_term: Option<Term>,
 }
 
 impl ElectionTimer {
-    pub(super) fn on_input(&mut self, input: &Input<impl StateMachine>) {
-        if let Input::Message {
-            message: Message::Append { term, commit_own_term: true, .. }, ..
-        } = input
-        {
-            self.committed_term = Some(*term);
-        }
-    }
-
-    pub(super) fn check(&mut self, step: &Step<'_, impl StateMachine>) -> Verdict {
+    /// `limit` is the longest election timeout that the member may have.
+    pub(super) fn check(&mut self, step: &Step<'_, impl StateMachine>, limit: Micros) -> Verdict {
         if step.after.term > step.before.term {
-            self.entered_at = Some(step.now);
             self.owes_vote = false;
         }
         self.check_voter(step)?;
-        let is_quick = self.committed_term.take() == Some(step.after.term)
-            && self.entered_at.is_some_and(|at| step.now - at < step.config.election_min);
-        match step.after.timer.filter(|_| is_quick && step.after.leader.is_some()) {
-            Some(at) if at > step.now + step.config.election_max => {
-                let what = format!(
-                    "would wait {} us for its leader after a quick election",
-                    at - step.now
-                );
-                step.violates(PROPERTY, what)
-            }
-            _ => Ok(()),
+        let has_heard_leader = step.after.leader.is_some()
+            && step.after.contact.is_some_and(|contact| contact.at == step.now);
+        let timer = step.after.timer.filter(|_| has_heard_leader);
+        let timeout = step.after.timeout.max(timer.map_or(0, |at| at.saturating_sub(step.now)));
+        if timeout > limit {
+            let what = format!(
+                "has an election timeout of {timeout} us, but its failed terms and recent commits justify {limit} us"
+            );
+            return step.violates(PROPERTY, what);
         }
+        Ok(())
     }
 
     fn check_voter(&mut self, step: &Step<'_, impl StateMachine>) -> Verdict {

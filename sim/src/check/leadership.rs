@@ -4,7 +4,7 @@
 //! leadership only to a voter that has the entry named in the request (dissertation 3.10). It
 //! neither starts a membership change nor blocks writes for a member that is down or lags.
 //!
-//! Each time limit grows with the slowness that the member has seen, so none demands an outage.
+//! Each time limit follows the slowness that the member has seen, so none demands an outage.
 
 use super::quorum::Quorum;
 use super::responses::Responses;
@@ -41,10 +41,8 @@ pub(super) struct Leadership {
     previous_job: Micros,
     /// The last entry that a completed write has contained.
     written: Index,
-    /// When the member entered its term, unless it has committed an entry of that term.
-    uncommitted_since: Option<Micros>,
-    /// The longest that it has been in a term which committed nothing.
-    longest_failed_term: Micros,
+    /// The longest election timeout that the member may have in the current step.
+    timeout: Micros,
 }
 
 impl Leadership {
@@ -64,27 +62,13 @@ impl Leadership {
     }
 
     fn on_step(&mut self, step: &Step<'_, impl StateMachine>) {
-        if step.after.term > step.before.term
-            && let Some(since) = self.uncommitted_since.replace(step.now)
-        {
-            self.longest_failed_term = self.longest_failed_term.max(step.now - since);
-        }
         for effect in step.effects {
-            match effect {
-                Effect::Observe(Event::Committed { through })
-                    if through.term == step.after.term =>
-                {
-                    self.uncommitted_since = None;
-                }
-                Effect::Run(Job::Log(job)) => {
-                    self.job_since = step.now;
-                    let LogJob::Persist(batches) = job else { continue };
-                    let ends = || batches.iter().filter_map(|it| Some(it.append.last()?.index));
-                    let ends = ends().next().zip(ends().next_back());
-                    self.write = ends.map(|ends| Write { ends, submitted_at: step.now });
-                }
-                _ => {}
-            }
+            let Effect::Run(Job::Log(job)) = effect else { continue };
+            self.job_since = step.now;
+            let LogJob::Persist(batches) = job else { continue };
+            let ends = || batches.iter().filter_map(|it| Some(it.append.last()?.index));
+            let ends = ends().next().zip(ends().next_back());
+            self.write = ends.map(|ends| Write { ends, submitted_at: step.now });
         }
     }
 
@@ -92,7 +76,9 @@ impl Leadership {
         &mut self,
         step: &Step<'_, impl StateMachine>,
         responses: &Responses,
+        timeout: Micros,
     ) -> Verdict {
+        self.timeout = timeout;
         self.on_step(step);
         let woken = std::mem::take(&mut self.woken);
         let previous_step = std::mem::replace(&mut self.stepped_at, step.now);
@@ -113,16 +99,14 @@ impl Leadership {
         if woken { self.check_deadlines(step, responses) } else { Ok(()) }
     }
 
-    /// True if the peer has responded within an election timeout, or within the longer time that
-    /// failed elections justify.
+    /// True if the peer has responded within an election timeout.
     fn responds(
         &self,
         peer: MemberId,
         step: &Step<'_, impl StateMachine>,
         responses: &Responses,
     ) -> bool {
-        let timeout = step.config.election_max.max(MARGIN * self.longest_failed_term);
-        responses.peer(peer).last_contact + timeout >= step.now
+        responses.peer(peer).last_contact + self.timeout >= step.now
     }
 
     fn check_resignation(

@@ -10,6 +10,7 @@ use super::quorum::Quorum;
 use super::read_quorum::Reads;
 use super::responses::Responses;
 use super::storage::Storage;
+use super::timeout_limit::{Observed, TimeoutLimit};
 use super::voting::Voting;
 use super::{Verdict, Violation};
 use crate::node::TheLog;
@@ -18,7 +19,7 @@ use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::io::CoreConfig;
 use holdfast_consensus::job::{ReplicaEffect, ReplicaInput};
 use holdfast_consensus::message::Message;
-use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::traits::{Contact, StateMachine};
 use holdfast_consensus::{Index, LogId, MemberId, Membership, Micros, Term};
 
 pub(crate) type Input<M> = ReplicaInput<TheLog, M>;
@@ -37,6 +38,9 @@ pub(crate) struct RaftState {
     pub(crate) configured: Index,
     /// When its election timer expires.
     pub(crate) timer: Option<Micros>,
+    /// The longest election timeout that it reports.
+    pub(crate) timeout: Micros,
+    pub(crate) contact: Option<Contact>,
 }
 
 impl RaftState {
@@ -50,6 +54,8 @@ impl RaftState {
             commit: core.commit(),
             configured: core.membership().0,
             timer: core.election_timer(),
+            timeout: core.election_timeout(),
+            contact: core.contact(),
         }
     }
 
@@ -103,6 +109,7 @@ pub(crate) struct StepCheckers {
     responses: Responses,
     reads: Reads,
     voting: Voting,
+    timeout_limit: TimeoutLimit,
     election_timer: ElectionTimer,
     leadership: Leadership,
     pub(crate) grants: Grants,
@@ -114,7 +121,6 @@ impl StepCheckers {
     pub(crate) fn on_input(&mut self, input: &Input<impl StateMachine>, now: Micros, floor: Index) {
         self.reads.on_input(input, &self.responses, floor);
         self.voting.on_input(input, now);
-        self.election_timer.on_input(input);
         self.leadership.on_input(input, now);
         if let Input::Message { from, message } = input {
             self.responses.on_message(*from, message, now);
@@ -134,8 +140,15 @@ impl StepCheckers {
     ) -> Verdict {
         self.responses.on_step(step);
         self.voting.check(step)?;
-        self.election_timer.check(step)?;
-        self.leadership.check(step, &self.responses)?;
+        let earlier_limit = self.timeout_limit.longest();
+        let RaftState { term, last, commit, contact, .. } = step.after;
+        let state = Observed { term, last: last.index, commit, contact };
+        let configured = (step.config.election_min, step.config.election_max);
+        self.timeout_limit.observe(state, (step.now, step.now), configured);
+        let limit = self.timeout_limit.longest();
+        self.election_timer.check(step, limit)?;
+        // A leader handles its input before it adapts its timeouts.
+        self.leadership.check(step, &self.responses, limit.max(earlier_limit))?;
         self.reads.check(step, &self.responses)?;
         leases::check_holder(step, &self.responses, leased)?;
         self.grants.check(step, committed.term)?;

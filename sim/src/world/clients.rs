@@ -378,6 +378,7 @@ impl<S: Subject> WorldOf<S> {
     }
 
     fn progress_moved(&mut self) {
+        self.lasting.on_served(self.now);
         if self.phase != Phase::Active {
             self.progress.moved(self.now);
         }

@@ -4,11 +4,16 @@
 //! slow or thin links, or repeated resets. In some runs, a follower's log is then corrupted, and
 //! must be repaired despite those faults. Later the leader dies and an operator gives a command, in
 //! either order. Clients call only the members of the fastest majority.
+//!
+//! Once the faults have ended and the cluster has converged, the phase runs again without any
+//! fault. The leader dies a few seconds later, and the bound then allows for no delay.
 
 use super::slowness::Slowness;
 use super::{Phase, Subject, WorldOf};
 use crate::check::Verdict;
+use crate::check::recent_delays::RecentDelays;
 use crate::check::slow_progress::Bound;
+use crate::check::timeout_limit::MEMORY;
 use crate::choices::{Actor, Stream};
 use crate::faults::Fault;
 use crate::trace::What;
@@ -64,10 +69,20 @@ impl MemberFaults {
     }
 }
 
+/// The two rounds of the phase.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+enum Round {
+    #[default]
+    Undrawn,
+    Faults,
+    Aftermath,
+    Over,
+}
+
 /// The state of the phase.
 #[derive(Debug, Default)]
 pub(super) struct LastingFaults {
-    is_drawn: bool,
+    round: Round,
     /// By node. Empty outside the phase.
     members: Vec<MemberFaults>,
     stages_left: Vec<Stage>,
@@ -75,8 +90,10 @@ pub(super) struct LastingFaults {
     stage_began: (Micros, u64),
     /// Whether clients may call each node.
     is_served_by: Vec<bool>,
-    /// Its delay never falls, because a call may have started under a slower leader.
-    bound: Bound,
+    delays: RecentDelays,
+    /// True if clients also make plain writes while disks or state machines are slow. Only the leader's
+    /// state machine can respond to such a write, so its delay counts even in a slow minority.
+    has_plain_writes: bool,
     /// The node whose log is corrupt, and since when.
     corrupted: Option<(usize, Micros)>,
     /// The clients' quota before the phase.
@@ -85,10 +102,17 @@ pub(super) struct LastingFaults {
 
 impl LastingFaults {
     pub(super) const fn has_been_drawn(&self) -> bool {
-        self.is_drawn
+        !matches!(self.round, Round::Undrawn)
+    }
+
+    pub(super) fn on_served(&mut self, now: Micros) {
+        self.delays.on_served(now);
     }
 
     fn stage_length(&self) -> Micros {
+        if self.round == Round::Aftermath && !self.stages_left.is_empty() {
+            return MEMORY;
+        }
         STAGE_MIN.max(2 * self.members.iter().map(MemberFaults::delay).max().unwrap_or(0))
     }
 
@@ -101,18 +125,41 @@ impl LastingFaults {
         self.is_served_by.get(node).is_none_or(|serves| *serves)
     }
 
-    /// True if a leader may be slow to apply. Only a unique write completes without its response.
+    /// True if the bound leaves out a leader's slow jobs. Only a unique write completes without its response.
     pub(super) fn needs_unique_writes(&self) -> bool {
-        self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
+        !self.has_plain_writes
+            && self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
     }
 }
 
 impl<S: Subject> WorldOf<S> {
-    /// Starts the phase in some runs, once. Returns true if it has started.
+    /// Starts the next round of the phase, if this run has one. Returns true if it has started.
     pub(super) fn begin_lasting_faults(&mut self) -> bool {
-        if std::mem::replace(&mut self.lasting.is_drawn, true) {
+        let ended = self.lasting.round;
+        self.lasting.round = match ended {
+            Round::Undrawn if self.draw_whether_faults_last() => Round::Faults,
+            Round::Faults => {
+                self.lasting.members = vec![MemberFaults::default(); self.nodes.len()];
+                self.lasting.stages_left = vec![Stage::LeaderDies];
+                Round::Aftermath
+            }
+            Round::Undrawn | Round::Aftermath | Round::Over => Round::Over,
+        };
+        if self.lasting.round == Round::Over {
             return false;
         }
+        self.phase = Phase::Slowed;
+        self.lasting.stage_began = (self.now, self.clients.finished());
+        self.impose_lasting_faults();
+        self.find_fastest_majority();
+        self.lasting.quota = self.clients.set_quota(u64::MAX);
+        (0..self.setup.clients).for_each(|client| self.next_operation(client));
+        self.progress.moved(self.now);
+        true
+    }
+
+    /// Also draws the faults, if the run has any.
+    fn draw_whether_faults_last(&mut self) -> bool {
         let is_suitable =
             !self.setup.faults.is_empty() && self.setup.quota > 0 && !self.shares_machines();
         self.choices.enter_at(Stream::Majority, Actor::World, 1);
@@ -121,19 +168,7 @@ impl<S: Subject> WorldOf<S> {
             self.draw_lasting_faults();
         }
         self.choices.leave();
-        if !begins {
-            return false;
-        }
-        self.phase = Phase::Slowed;
-        self.lasting.bound =
-            Bound { election: self.setup.election_max(), lease: self.setup.lease, delay: 0 };
-        self.lasting.stage_began = (self.now, self.clients.finished());
-        self.impose_lasting_faults();
-        self.find_fastest_majority();
-        self.lasting.quota = self.clients.set_quota(u64::MAX);
-        (0..self.setup.clients).for_each(|client| self.next_operation(client));
-        self.progress.moved(self.now);
-        true
+        begins
     }
 
     /// Each kind of fault has its own delay and its own subset of the members.
@@ -176,6 +211,7 @@ impl<S: Subject> WorldOf<S> {
         {
             self.lasting.stages_left.push(Stage::Corruption);
         }
+        self.lasting.has_plain_writes = self.choices.chance("plain-writes", 500);
     }
 
     fn impose_lasting_faults(&mut self) {
@@ -198,7 +234,7 @@ impl<S: Subject> WorldOf<S> {
             || self.lasting.corrupted.is_some_and(|(corrupted, _)| corrupted == node)
     }
 
-    /// Updates the bound, and the nodes that clients may call. Returns false if no majority runs.
+    /// Records the delay in force, and the nodes that clients may call. Returns false if no majority runs.
     ///
     /// Every write passes the leader's links, so they count even if the leader is in a slow minority.
     /// It cannot know whether the others have better links to each other.
@@ -209,10 +245,21 @@ impl<S: Subject> WorldOf<S> {
         let suffices = |delay: &Micros| self.has_quorum_without(|node| is_excluded(node, *delay));
         let Some(delay) = delays.filter(suffices).min() else { return false };
         let serves = |node| !is_excluded(node, delay) && self.is_member(node);
-        let leader_links = self.leader().map_or(0, |leader| members[leader].link_delay());
+        let leader = self.leader().map_or_else(MemberFaults::default, |leader| members[leader]);
+        let leader_delay =
+            if self.lasting.has_plain_writes { leader.delay() } else { leader.link_delay() };
         self.lasting.is_served_by = (0..members.len()).map(serves).collect();
-        self.lasting.bound.delay = self.lasting.bound.delay.max(delay).max(leader_links);
+        self.lasting.delays.observe(delay.max(leader_delay), self.now);
         true
+    }
+
+    fn bound(&self, delay: Micros) -> Bound {
+        Bound { election: self.setup.election_max(), lease: self.setup.lease, delay }
+    }
+
+    /// The bound on a wait that began at this time.
+    fn bound_since(&self, start: Micros) -> Bound {
+        self.bound(self.lasting.delays.longest_since(start))
     }
 
     /// Checks progress, resets connections, and moves on to the next stage.
@@ -251,8 +298,8 @@ impl<S: Subject> WorldOf<S> {
     /// Some operation must succeed within the bound, and every call must get its response.
     fn check_slow_progress(&mut self) -> Verdict {
         self.excuse_idle_time();
-        let bound = self.lasting.bound;
-        bound.check(self.progress.waited(self.now), || {
+        let waited = self.progress.waited(self.now);
+        self.bound_since(self.now - waited).check(waited, || {
             format!("no operation has succeeded; {}", self.describe_lasting_faults())
         })?;
         for client in 0..self.setup.clients {
@@ -261,7 +308,7 @@ impl<S: Subject> WorldOf<S> {
                 self.on_client_timeout(client, ticket);
                 continue;
             }
-            bound.check(self.now - since, || {
+            self.bound_since(since).check(self.now - since, || {
                 let name = &self.nodes[node].name;
                 format!("{name} has not responded to a call; {}", self.describe_lasting_faults())
             })?;
@@ -279,7 +326,7 @@ impl<S: Subject> WorldOf<S> {
         }
         let delay = self.lasting.members.iter().map(MemberFaults::delay).max().unwrap_or(0);
         let waited = (self.now - since).saturating_sub(REPAIR_BACKOFF);
-        Bound { delay, ..self.lasting.bound }.check(waited, || {
+        self.bound(delay).check(waited, || {
             format!("the log of {} is not repaired; {}", n.name, self.describe_lasting_faults())
         })
     }
@@ -320,7 +367,7 @@ impl<S: Subject> WorldOf<S> {
 
     fn end_lasting_faults(&mut self) {
         let ended = std::mem::take(&mut self.lasting);
-        self.lasting.is_drawn = true;
+        self.lasting.round = ended.round;
         self.clients.set_quota(ended.quota);
         for node in 0..self.nodes.len() {
             self.set_slowness(node, Slowness::default());

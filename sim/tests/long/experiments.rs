@@ -221,6 +221,16 @@ fn failover_is_proportional_to_the_slowness() {
 }
 
 #[test]
+fn failover_is_quick_again_after_an_incident() {
+    let text =
+        include_str!("../../experiments/aftermath.toml").replace("trials = 20", "trials = 5");
+    let report = report(&text, &[]);
+    let failovers = medians(&report, "failover_ms");
+    assert_eq!(failovers.len(), 10);
+    assert!(failovers.iter().all(|ms| *ms <= 2.0 * failovers[0]), "{report}");
+}
+
+#[test]
 fn only_a_slow_majority_delays_writes_and_only_while_it_is_slow() {
     let text = r#"
         trials = 1

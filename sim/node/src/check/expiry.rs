@@ -1,11 +1,11 @@
 //! Checks that log time runs while the cluster can commit and stops otherwise, and that nothing expires late.
 
 use super::ensure;
-use super::quorum::{Truth, published, service_time, truth};
+use super::quorum::{Group, Truth, published, service_time, truth};
 use crate::world::machine::DRIFT_MAX;
-use crate::world::{SECOND, World};
+use crate::world::{MILLISECOND, SECOND, World};
 use holdfast_consensus::{LogId, Micros};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// While anything has a TTL, an idle leader writes an entry this often.
 const RECORD_EVERY: Micros = 5 * SECOND;
@@ -25,6 +25,10 @@ pub(super) struct LogTime {
     now: Stamp,
     /// When the cluster may last have been able to commit.
     able_at: Micros,
+    /// When a leader that cannot commit may last have kept its followers counting.
+    led_at: Micros,
+    /// The machines that have been elected since the last commit, and have run ever since.
+    elected: BTreeSet<usize>,
     /// At the previous sample: whether a quorum was connected, and the last commit.
     has_contact: bool,
     committed: LogId,
@@ -82,8 +86,14 @@ impl LogTime {
         // Extending a stall does not delay the write that is in flight.
         let has_committed =
             std::mem::replace(&mut self.committed, group.committed) < group.committed;
-        // A new leader also takes a while to notice that its voters have stalled after their votes.
-        let is_elected = group.replicas.iter().any(|it| it.elected_at >= Some(previous));
+        if has_committed {
+            self.elected.clear();
+        }
+        self.elected.retain(|it| truth.hosts[*it].absent_at < now);
+        // A new leader also takes a while to notice that its voters have stalled after their votes. If it is elected
+        // again, it already knows.
+        let is_elected = (0..group.replicas.len())
+            .any(|it| group.replicas[it].elected_at >= Some(previous) && self.elected.insert(it));
         // A sole voter counts the time for which it is suspended.
         if members.voters.len() < 2
             || has_returned
@@ -94,10 +104,8 @@ impl LogTime {
         {
             self.able_at = now;
         }
-        // A follower counts until its leader steps down.
-        let grace = SECOND.max(2 * group.election(world) + SECOND / 4) + truth.slack;
         let drift = (now - previous).div_ceil(SECOND / DRIFT_MAX);
-        if now <= self.able_at + grace {
+        if now <= self.counts_until(world, group) + truth.slack {
             self.now.most += now - previous + drift;
         }
         let Some((leader, status)) = group.leader().zip(status) else { return };
@@ -111,6 +119,18 @@ impl LogTime {
         {
             self.uncommitted.push_back(self.now);
         }
+    }
+
+    /// Until when log time may run if the cluster stays unable to commit.
+    fn counts_until(&mut self, world: &World, group: &Group) -> Micros {
+        // A follower counts until its leader steps down, and has then been silent for a while.
+        let silence = (SECOND / 4).max(2 * world.setup.timing.heartbeat_ms * MILLISECOND);
+        let mut leaders = group.replicas.iter().filter(|it| it.elected_at.is_some());
+        if leaders.any(|it| world.now() <= self.able_at + 2 * it.timeout.longest_since_led) {
+            self.led_at = world.now();
+        }
+        let usual = SECOND.max(2 * world.setup.election() + SECOND / 4);
+        (self.able_at + usual).max(self.led_at + silence)
     }
 
     fn check(

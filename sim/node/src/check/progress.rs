@@ -2,16 +2,16 @@
 //! that is proportional to that slowness.
 //!
 //! The bound follows from the settings and the injected delays, never from the product's constants. It counts the
-//! delays of the fastest majority, those of the member that takes the write, and the links of the leader. Each counts
-//! from the moment at which it first mattered, because the timeouts that it has lengthened shrink only slowly.
+//! delays of the fastest majority, those of the member that takes the write, and the links of the leader. A delay
+//! that is no longer in force counts only for the few seconds that [`RecentDelays`] allows.
 //!
 //! In the plan `slowness`, each write must succeed within 8 election timeouts plus 60 times the
 //! delay, plus the duration of read leases. The delay is the cluster's usual latency plus the
 //! longest of these:
 //!
 //! - the delay of the slowest member of the fastest majority, in each configuration that a commit
-//!   has needed;
-//! - the delay of the links of any member that has led;
+//!   needs;
+//! - the delay of the links of the leader;
 //! - the delay of the member that takes the write.
 //!
 //! A slow minority therefore adds nothing, unless it leads over slow links. A write may fail and be
@@ -26,7 +26,8 @@ use super::ensure;
 use super::quorum::SAMPLE_EVERY;
 use crate::world::{MILLISECOND, World, sleep};
 use holdfast_consensus::{Micros, Term};
-use std::cell::{Cell, RefCell};
+use holdfast_sim::check::recent_delays::RecentDelays;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// The election timeouts in the bound: enough to notice a dead leader, and for a few split votes.
@@ -95,15 +96,15 @@ pub(crate) struct Progress<'a> {
     /// By machine.
     delays: Vec<Delay>,
     view: fn(&World) -> View,
-    /// The longest delay that every write has had to bear so far.
-    shared_delay: Cell<Micros>,
+    /// The delays that every write has to bear.
+    shared_delays: RefCell<RecentDelays>,
     /// By the member that has taken it.
     waiting: RefCell<BTreeMap<usize, Waiting>>,
 }
 
 impl<'a> Progress<'a> {
     pub(crate) fn new(world: &'a World, delays: Vec<Delay>, view: fn(&World) -> View) -> Self {
-        Self { world, delays, view, shared_delay: Cell::new(0), waiting: RefCell::default() }
+        Self { world, delays, view, shared_delays: RefCell::default(), waiting: RefCell::default() }
     }
 
     /// Judges the writes that `work` makes through [`Progress::write`].
@@ -141,7 +142,7 @@ impl<'a> Progress<'a> {
             () = self.repeat(member, attempt) => {}
         }
         self.waiting.borrow_mut().remove(&member);
-        self.on_success(member, self.world.now() - since);
+        self.on_success(member, since);
         true
     }
 
@@ -163,12 +164,14 @@ impl<'a> Progress<'a> {
         }
     }
 
-    fn on_success(&self, member: usize, took: Micros) {
-        let bound = self.bound(member, &(self.view)(self.world));
+    fn on_success(&self, member: usize, since: Micros) {
+        let took = self.world.now() - since;
+        let bound = self.bound(member, since, &(self.view)(self.world));
         let name = &self.world.machines[member].name;
         tracing::info!("a write at {name} has taken {took} of {bound} microseconds");
-        let delay = self.delay(member);
-        if self.shared_delay.get() > self.world.setup.election() {
+        self.shared_delays.borrow_mut().on_served(self.world.now());
+        let delay = self.delay(member, since);
+        if self.shared_delays.borrow().longest_since(since) > self.world.setup.election() {
             self.world.mark("written-by-a-slow-majority");
         }
         if self.delays.iter().any(|it| it.total() > delay) {
@@ -190,12 +193,15 @@ impl<'a> Progress<'a> {
         delays.get(voters.len() / 2).copied()
     }
 
-    fn delay(&self, member: usize) -> Micros {
-        self.shared_delay.get().max(self.delays[member].total())
+    /// The delay that counts for a write which began at the time `since`.
+    fn delay(&self, member: usize, since: Micros) -> Micros {
+        // A write may end before the next sample.
+        let shared = self.shared_delays.borrow().longest_since(since.saturating_sub(SAMPLE_EVERY));
+        shared.max(self.delays[member].total())
     }
 
-    fn bound(&self, member: usize, view: &View) -> Micros {
-        usual_bound(self.world) + view.grace + DELAYS * self.delay(member)
+    fn bound(&self, member: usize, since: Micros, view: &View) -> Micros {
+        usual_bound(self.world) + view.grace + DELAYS * self.delay(member, since)
     }
 
     fn audit(&self) -> Result<(), String> {
@@ -207,17 +213,18 @@ impl<'a> Progress<'a> {
             return Ok(());
         };
         let links = view.leaders.iter().map(|it| self.delays[*it].links);
-        self.shared_delay.update(|it| links.chain(majorities).fold(it, Micros::max));
+        let in_force = links.chain(majorities).max().unwrap_or(0);
+        self.shared_delays.borrow_mut().observe(in_force, self.world.now());
         waiting.retain(|member, _| self.runs(*member));
         for (member, Waiting { since, last_error }) in waiting.iter() {
-            let bound = self.bound(*member, &view);
+            let bound = self.bound(*member, *since, &view);
             ensure!(
                 self.world.now() <= since + bound,
                 "a write at {} has waited for {} ms, although the delays that count are at most {} ms; \
                  the terms are {:?}, and its last error is {last_error:?}",
                 self.world.machines[*member].name,
                 bound / MILLISECOND,
-                self.delay(*member) / MILLISECOND,
+                self.delay(*member, *since) / MILLISECOND,
                 Vec::from_iter(view.terms.iter().map(|it| it.0))
             );
         }

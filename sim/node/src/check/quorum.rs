@@ -112,10 +112,26 @@ impl Group {
         self.replicas.iter().position(|it| it.term == term && it.elected_at.is_some())
     }
 
-    /// The longest election timeout that any of its members may have.
+    /// The longest election timeout that any of its members has.
     pub(super) fn election(&self, world: &World) -> Micros {
-        let timeouts = self.replicas.iter().map(|it| it.timeout.longest(world.setup.timing));
-        timeouts.max().expect("a run has machines")
+        self.replicas.iter().map(|it| it.timeout.current).fold(world.setup.election(), Micros::max)
+    }
+
+    /// Follows the timeouts of the replicas, once their contact is up to date.
+    fn sample_timeouts(
+        &mut self,
+        world: &World,
+        published: &[Option<Arc<Published>>],
+        hosts: &[Host],
+    ) {
+        for ((replica, published), host) in self.replicas.iter_mut().zip(published).zip(hosts) {
+            replica.timeout.observe(world, published.as_deref(), host.absent_at);
+        }
+        let election = self.election(world);
+        for Replica { timeout, led_at, .. } in &mut self.replicas {
+            let earlier = if *led_at == world.now() { 0 } else { timeout.longest_since_led };
+            timeout.longest_since_led = earlier.max(election);
+        }
     }
 
     pub(crate) fn machine_of(&self, member: MemberId) -> Option<usize> {
@@ -231,11 +247,9 @@ impl Truth {
             let due = recovered + service_time(world) + 2 * world.setup.election() + backoff;
             let due = due + snapshot_time(world, group);
             let latest = self.sample_members(group, &published, &committed, due);
-            for replica in &mut self.groups[group].replicas {
-                replica.timeout.observe(replica.term, now, world.setup.timing);
-            }
             self.sample_quorums(group, &latest, &committed);
             self.sample_contact(group, &latest, has_backlog);
+            self.groups[group].sample_timeouts(world, &published, &self.hosts);
         }
         let (group, members) = (&self.groups[0], ledger.metadata.members());
         let machines = || members.names.keys().map(|it| group.machine_of(*it));

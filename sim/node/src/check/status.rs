@@ -140,7 +140,7 @@ impl Reported {
         };
         let replica = &truth.groups[group].replicas[machine.number];
         let lag = if group == 0 { world.setup.ready_lag.time } else { 3 * SECOND };
-        let election = truth.groups[group].election(world);
+        let election = replica.timeout.longest_since_led;
         let is_cut_off = now >= replica.led_at + 3 * election + truth.slack;
         if world.is_turbulent() && (is_cut_off || replica.works_since.is_some()) {
             world.mark(if is_cut_off { "quorum-lost" } else { "quorum-works" });

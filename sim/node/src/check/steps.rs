@@ -2,7 +2,7 @@
 
 use super::durable::Durable;
 use super::expiry::LogTime;
-use super::quorum::{GROUPS, SAMPLE_EVERY};
+use super::quorum::{GROUPS, SAMPLE_EVERY, truth};
 use super::status::Reported;
 use super::{durable, elections, placement, quota};
 use crate::world::World;
@@ -66,7 +66,6 @@ pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
         }
         Event::Committed { through } => {
             let group = &mut world.truth.borrow_mut().groups[group];
-            group.replicas[machine.number].timeout.on_commit(through.term);
             if group.replicas[machine.number].elected_at.is_some() {
                 group.committed = group.committed.max(through);
             }
@@ -155,6 +154,8 @@ pub(crate) fn after_step(world: &World, machine: Option<&Machine>) {
 impl Steps {
     fn check_status(&mut self, world: &World, at: (&Machine, usize)) {
         let (reported, durable) = self.replicas.entry((at.0.number, at.1)).or_default();
+        let timeout = truth(world).groups[at.1].replicas[at.0.number].timeout.check();
+        report(world, at, "elections", timeout);
         report(world, at, "status", reported.check(world, at));
         report(world, at, "durable-order", durable.check_claims(at));
     }

@@ -1,8 +1,10 @@
 //! Writes through every voter while faults last, across a command of the operator and the leader's death.
+//!
+//! Soon after the faults have ended, another leader dies. The bound on those writes allows for no delay.
 
 use super::Drill;
 use crate::check::finish::{self, members};
-use crate::check::progress::{Failure, Progress, View};
+use crate::check::progress::{Delay, Failure, Progress, View};
 use crate::check::quorum::{published, truth};
 use crate::clients::operator::{Command, change, drain, voters};
 use crate::clients::request::Request;
@@ -77,6 +79,13 @@ pub(super) async fn run(drill: &Drill<'_>) {
     faults.during(world, &plan.writes, plan.progress.judge(plan.script())).await;
     members(world).for_each(|machine| machine.down_until.set(0));
     plan.complete_command().await;
+    let aftermath = Slowness {
+        faults: &Lasting::default(),
+        longest: world.setup.election(),
+        progress: Progress::new(world, vec![Delay::default(); world.machines.len()], view),
+        ..plan
+    };
+    aftermath.fail_over_again().await;
 }
 
 /// Chooses a command, usually about the slowest voter, and does what must come before it.
@@ -110,13 +119,28 @@ impl Slowness<'_> {
         self.write_across("onset", sleep(self.longest)).await;
         let dies_first = !self.is_removal() && slot.one_in("dies first", 2);
         if dies_first {
-            self.write_across("death", self.kill_leader()).await;
+            self.write_across("death", self.kill_leader("death-during-slowness")).await;
         }
         self.write_across("command", self.send_command()).await;
         // Two voters have no majority without their leader.
         if !dies_first && voters - usize::from(self.is_removal()) > 2 {
-            self.write_across("death", self.kill_leader()).await;
+            self.write_across("death", self.kill_leader("death-during-slowness")).await;
         }
+    }
+
+    /// Kills the leader as soon as every member works again, and every voter has taken a quick write.
+    async fn fail_over_again(&self) {
+        let world = self.drill.world;
+        if voters(world).len() <= 2 {
+            return;
+        }
+        finish::until_calm(world).await;
+        let script = async {
+            self.write_across("recovery", sleep(self.longest)).await;
+            self.write_across("later death", self.kill_leader("death-after-slowness")).await;
+        };
+        self.progress.judge(script).await;
+        members(world).for_each(|machine| machine.down_until.set(0));
     }
 
     /// Every voter that stays takes writes until one that began after the event has succeeded. One of them is large.
@@ -185,8 +209,8 @@ impl Slowness<'_> {
         }
     }
 
-    /// The leader stays down until the faults end.
-    async fn kill_leader(&self) {
+    /// The leader stays down until the caller lets it start. `mark` is the coverage point.
+    async fn kill_leader(&self, mark: &'static str) {
         let Drill { world, slot, .. } = *self.drill;
         sleep(slot.draw("moment of death") as u64 % world.setup.election()).await;
         let Some(leader) = members(world).find(|it| it.leads()) else { return };
@@ -198,7 +222,7 @@ impl Slowness<'_> {
         } else {
             world.kill(leader);
         }
-        world.mark("death-during-slowness");
+        world.mark(mark);
     }
 
     /// Without the faults, a membership change must complete.

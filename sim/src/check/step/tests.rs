@@ -31,6 +31,8 @@ impl Fixture {
             commit: Index(5),
             configured: Index(1),
             timer: None,
+            timeout: 300_000,
+            contact: None,
         };
         Self { checkers: StepCheckers::default(), state, now: 0, lease: 0 }
     }
