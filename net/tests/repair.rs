@@ -4,7 +4,7 @@ use crate::common::status::last_words;
 use crate::common::{Cluster, Testbed, binary, disk, done, eventually, sleep, stdout, text};
 use crate::recovery::{copy_on, create_on, move_orders, next_step, records, restore, run};
 use serde_json::Value;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn restore_all(trio: &mut Cluster, image: &Path) {
@@ -39,6 +39,72 @@ fn the_disk_of_an_unrelated_cluster_has_no_copies() {
     done(&run(&trio, "partition repair --accept-loss --yes"));
     let (directory, _) = eventually("an empty copy", || copy_on(&trio, 2, "orders"));
     assert!(!disk::exists(directory.join("records")));
+}
+
+/// Seeds a second cluster in `dir` from an image, and returns the directory `data` of its n3, which has `orders/0`.
+fn disk_of_staging(dir: &Path, image: &Path) -> PathBuf {
+    let mut staging = Cluster::of_three(dir, &[]);
+    restore_all(&mut staging, image);
+    next_step(&staging, "find_disks");
+    done(&run(&staging, "partition repair --use orders/0=n3 --accept-loss --yes"));
+    let (directory, _) = eventually("the copy of staging", || copy_on(&staging, 2, "orders"));
+    disk::write(directory.join("records"), "staging").unwrap();
+    staging.stop_all();
+    staging.data(2).join("data")
+}
+
+#[test]
+fn the_disk_of_a_descendant_or_a_sibling_has_no_copies() {
+    for is_sibling in [false, true] {
+        let _testbed = Testbed::start();
+        let [production, staging] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+        let image = production.path().join("image");
+        let mut trio = Cluster::of_three(production.path(), &[]);
+        create_on(&trio, 0, "orders");
+        trio.must(&["export", text(&image)]);
+        trio.stop_all();
+        let foreign = disk_of_staging(staging.path(), &image);
+        trio.start_all();
+        if is_sibling {
+            restore_all(&mut trio, &image);
+        }
+        next_step(&trio, "none");
+        trio.wipe(2);
+        disk::create_dir(trio.data(2)).unwrap();
+        disk::copy(foreign, trio.data(2).join("data")).unwrap();
+        replace_n3(&mut trio);
+        next_step(&trio, "archive");
+        assert!(done(&run(&trio, "partition repair --dry-run")).contains("no partition needs"));
+        assert_eq!(records(&trio, 0, "orders"), b"a");
+
+        // Its directory is not used for a partition that starts empty on its node either.
+        disk::move_dir(copy_on(&trio, 0, "orders").expect("a copy").0, staging.path().join("away"))
+            .unwrap();
+        next_step(&trio, "find_disks");
+        done(&run(&trio, "partition repair --use orders/0=n3 --accept-loss --yes"));
+        let (directory, _) = eventually("an empty copy", || copy_on(&trio, 2, "orders"));
+        assert!(!disk::exists(directory.join("records")));
+    }
+}
+
+#[test]
+fn a_second_restore_of_an_image_uses_the_copies_of_the_first() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let first = create_on(&trio, 0, "orders");
+    trio.must(&["export", text(&image)]);
+    move_orders(&trio, &first, 2);
+    restore_all(&mut trio, &image);
+    next_step(&trio, "repair");
+    done(&run(&trio, "partition repair --yes"));
+    restore_all(&mut trio, &image);
+    eventually("the copy of the first restore", || {
+        stdout(&run(&trio, "partition repair --dry-run")).contains("n3@").then_some(())
+    });
+    done(&run(&trio, "partition repair --use orders/0=n3 --yes"));
+    assert_eq!(records(&trio, 2, "orders"), b"ab");
 }
 
 #[test]

@@ -85,7 +85,8 @@ pub struct Owner {
     pub volume: VolumeId,
 }
 
-/// True if two clusters are the same, or descend from one cluster through restores.
+/// True if two clusters are the same, or descend from one cluster through restores. Relatives may run side by side, so this
+/// alone does not make the copies of one usable in the other.
 #[doc(hidden)]
 #[must_use]
 pub const fn is_related(one: ClusterId, other: ClusterId) -> bool {

@@ -53,6 +53,12 @@ impl HostCore {
         disk.rename(RESTORED, SOURCE).and_then(|()| disk.sync_dir("")).map_err(failed)
     }
 
+    /// The cluster whose state was restored or recovered on this member.
+    #[must_use]
+    pub fn source_cluster(&self) -> Option<ClusterId> {
+        self.peers.rivals().source.map(|source| source.cluster)
+    }
+
     /// The nodes that run another cluster under this one's names.
     #[must_use]
     pub fn rivals(&self) -> Vec<String> {

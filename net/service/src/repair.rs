@@ -28,7 +28,7 @@ use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::node::passes::Pass;
 use holdfast_node::operator::census::{self, current_plan};
-use holdfast_node::operator::former;
+use holdfast_node::operator::{former, goals};
 use holdfast_node::store::{self, Reader, reading, scanning};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -102,6 +102,8 @@ impl Service {
         }
         revival::store_choices(&self.node, view, plan, choices).await?;
         for (name, revival) in revivals {
+            // A revival may store no decision, and its owners continue only from the copies of recorded ancestors.
+            goals::change(&self.node, |goals| goals.lineage.extend(plan.lineage.clone())).await?;
             let is_settled = !plan.unplaced.contains(name) && !plan.unsettled.contains(name);
             revival::advance(&self.node, view, name, revival, is_settled).await?;
             waits_for = Some(format!("bringing back {name}"));
@@ -197,6 +199,10 @@ async fn decide(
     from: Option<&PartitionCopy>,
     seen: &Judgement,
 ) -> Result<(LogId, Answer), Error> {
+    // The new owner continues only from the copy of a recorded ancestor.
+    if let Some(ancestor) = from.and_then(|copy| copy.made_by.as_ref()) {
+        goals::change(node, |goals| goals.lineage.extend([ancestor.clone()])).await?;
+    }
     let name = partition.to_owned();
     let earlier = reading(view, move |view| Decision::read(view, &name)).await??;
     let listed = seen.copies.iter().map(PartitionCopy::number);

@@ -3,7 +3,7 @@
 use super::{Codec, InvalidGoals, parse_goals, stored};
 use crate::Context;
 use bytes::Bytes;
-use holdfast_consensus::Membership;
+use holdfast_consensus::{ClusterId, Membership};
 use holdfast_fsm::records::{CopyStamp, Owner, TableId};
 use holdfast_fsm::{ReadError, View};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -69,6 +69,9 @@ pub struct PartitionGoals {
     /// The last state epoch in which a complete census needed no repair. See [`crate::move_gate`].
     #[serde(skip_serializing_if = "is_zero")]
     pub checked_epoch: u64,
+    /// The ids of this cluster and of its [ancestors](crate::repair::Origin), once a census after a restore has found them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub lineage: BTreeSet<String>,
     #[serde(flatten, deserialize_with = "sorted")]
     unknown: UnknownFields,
 }
@@ -171,6 +174,14 @@ impl PartitionGoals {
             (origin.topic.epoch, origin.topic.incarnation) = revival.origin;
         }
         origin
+    }
+
+    /// True if a new placement of the cluster `own` may continue from a copy that the related cluster `other` has made.
+    #[must_use]
+    pub fn may_continue_from(&self, other: ClusterId, own: ClusterId, state_epoch: u64) -> bool {
+        // A leader that runs 0.1.6 repairs a restored cluster without recording its ancestors.
+        let is_unrecorded = state_epoch != 0 && !self.lineage.contains(&own.to_string());
+        other == own || is_unrecorded || self.lineage.contains(&other.to_string())
     }
 
     /// True if this node should own no partitions.

@@ -32,7 +32,7 @@ pub const fn age(stamp: &Stamp) -> Age {
     Age { epoch: stamp.epoch, incarnation: stamp.incarnation }
 }
 
-/// A directory of this cluster or of one that shares its lineage.
+/// A directory of this cluster or of a related one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartitionCopy {
@@ -48,6 +48,9 @@ pub struct PartitionCopy {
     pub placed: Age,
     /// The volume that it was created on, if an operator has brought it from another one.
     pub made_on: Option<String>,
+    /// The id of the cluster that has last used it, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub made_by: Option<String>,
     /// The number of records, if the node can count them. Zero means that it certainly has none.
     pub length: Option<u64>,
     /// A later placement has taken over from it.

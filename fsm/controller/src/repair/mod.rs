@@ -4,11 +4,13 @@
 
 mod choices;
 mod copies;
+mod lineage;
 mod planner;
 mod verdict;
 
 pub use choices::{Choices, Source};
 pub use copies::{Age, PartitionCopy, age};
+pub use lineage::Origin;
 pub use planner::Planner;
 pub use verdict::{Judgement, Verdict};
 
@@ -33,6 +35,10 @@ pub struct Holdings {
     pub missing: BTreeSet<Age>,
     /// The names of its quarantined directories.
     pub quarantined: BTreeSet<String>,
+    /// The id of the cluster whose state was restored or recovered on this node.
+    pub source: Option<String>,
+    /// The ids of the other related clusters that have owned its volume.
+    pub earlier_clusters: BTreeSet<String>,
 }
 
 /// The reports of the members.
@@ -122,6 +128,8 @@ pub struct Plan {
     pub heirs: BTreeSet<String>,
     /// The quarantined directories that no placement names, by node.
     pub quarantined: BTreeMap<String, BTreeSet<String>>,
+    /// The clusters whose copies were considered, as [`PartitionGoals::lineage`] stores them.
+    pub lineage: BTreeSet<String>,
 }
 
 impl Plan {
@@ -140,9 +148,8 @@ impl Plan {
     /// # Errors
     /// If the store cannot be read.
     pub fn read(view: &View, census: &Census, choices: &Choices) -> Result<Self, ReadError> {
-        let epoch = view.held()?.state_epoch;
         let decisions = Decision::read_all(view)?;
-        let mut planner = Planner::new(census, choices, &decisions, epoch);
+        let mut planner = Planner::new(census, choices, &decisions, &Origin::read(view)?);
         let mut rows = view.placements(None, PAGE)?.value;
         while let Some(last) = rows.last() {
             let next = view.placements(Some((&last.topic.name, last.partition)), PAGE)?.value;
@@ -164,7 +171,7 @@ impl Plan {
         let name = row.stamp.name.clone();
         let decisions = BTreeMap::from([(name.clone(), Decision::read(view, &name)?)]);
         let choices = Choices::default();
-        let planner = Planner::new(census, &choices, &decisions, view.held()?.state_epoch);
+        let planner = Planner::new(census, &choices, &decisions, &Origin::read(view)?);
         Ok(planner.judge_without_owner(row))
     }
 }

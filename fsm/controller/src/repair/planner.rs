@@ -1,7 +1,7 @@
 //! Builds a plan from a census and the placements. It reads nothing, so a model can check it exhaustively.
 
 use super::verdict::Basis;
-use super::{Age, Census, Choices, Finding, Newcomer, PartitionCopy, Plan, Verdict, age};
+use super::{Age, Census, Choices, Finding, Newcomer, Origin, PartitionCopy, Plan, Verdict, age};
 use crate::records::{Decision, Revival};
 use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_partitions::plane::Place;
@@ -26,26 +26,31 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Starts a plan in the state epoch `epoch`.
+    /// Starts a plan. It ignores the copies of every cluster that is not an ancestor.
     #[must_use]
     pub fn new(
         census: &'a Census,
         choices: &'a Choices,
         decisions: &'a BTreeMap<String, Decision>,
-        epoch: u64,
+        origin: &Origin,
     ) -> Self {
         let mut plan = Plan { silent: census.silent.clone(), ..Plan::default() };
         plan.silent.retain(|name, _| !choices.without.contains(name));
         plan.late = &census.late - &choices.without;
+        plan.lineage = origin.lineage(census);
+        let is_ours = |copy: &&PartitionCopy| {
+            copy.made_by.as_ref().is_none_or(|cluster| plan.lineage.contains(cluster))
+        };
         let mut stock = BTreeMap::<_, TopicCopies>::new();
         for (owner, holdings) in &census.holdings {
             plan.quarantined.insert(owner.node.clone(), holdings.quarantined.clone());
-            for copy in &holdings.copies {
+            for copy in holdings.copies.iter().filter(is_ours) {
                 let volume = copy.made_on.as_ref().unwrap_or(&holdings.volume);
                 let topic = stock.entry((copy.topic.clone(), copy.topic_age)).or_default();
                 topic.entry(copy.partition).or_default().push((copy.clone(), volume.clone()));
             }
         }
+        let epoch = origin.epoch;
         Self { census, choices, decisions, epoch, stock, placed: BTreeSet::new(), plan }
     }
 

@@ -4,6 +4,7 @@ use crate::host::{Host, SECOND, drain, goals, moving, owner, run_with_broker};
 use holdfast_controller::move_gate::MoveGate;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::records::{Codec, MemberGoals, PartitionGoals, Rules};
+use holdfast_controller::repair::Plan;
 
 const OTHER_EPOCH: u64 = 5;
 
@@ -33,12 +34,12 @@ fn no_stored_goal_moves_a_partition_until_a_census_is_clean() {
         let mut censuses = 0;
         host.run_with(&mut MoveGate::default(), 10 * SECOND, |_, _| {
             censuses += 1;
-            false
+            None
         });
         let mut moves = Moves::default();
         host.run(&mut moves, 60 * SECOND);
         assert_eq!((censuses, host.proposed.len()), (5, 0));
-        host.run_with(&mut MoveGate::default(), SECOND, |_, _| true);
+        host.run_with(&mut MoveGate::default(), SECOND, |_, _| Some(Plan::default()));
         host.run(&mut moves, SECOND);
         assert!(host.spread()[2] < 6 || !moving(&host).is_empty());
         host.run(&mut MoveGate::default(), 10 * SECOND);
@@ -87,6 +88,21 @@ fn an_invalid_record_of_expected_nodes_keeps_the_gate_closed() {
     host.place("t", 1, 1, None);
     restore(&mut host);
     host.put(MemberGoals::KEY, "?");
-    host.run_with(&mut MoveGate::default(), 10 * SECOND, |_, _| true);
+    host.run_with(&mut MoveGate::default(), 10 * SECOND, |_, _| Some(Plan::default()));
     assert_eq!(host.proposed, []);
+}
+
+#[test]
+fn the_ancestors_are_stored_before_the_gate_opens() {
+    let mut host = Host::new();
+    host.place("t", 1, 1, None);
+    restore(&mut host);
+    let plan = Plan {
+        lineage: ["source".to_owned()].into(),
+        silent: [("n3".into(), "it is down".into())].into(),
+        ..Plan::default()
+    };
+    host.run_with(&mut MoveGate::default(), 10 * SECOND, |_, _| Some(plan.clone()));
+    assert_eq!(goals(&host).lineage, plan.lineage);
+    assert_eq!((goals(&host).checked_epoch, host.proposed.len()), (OTHER_EPOCH, 1));
 }

@@ -3,6 +3,7 @@
 //! - A repair that asks nothing serves every acknowledged record, and none of another cluster or topic. The only
 //!   exception is a record of which no reporting node has a trace.
 //! - Otherwise every surviving copy can be chosen, and following the advice ends.
+//! - No plan offers the copy of an unrelated cluster, a sibling or a descendant.
 //! - A restore after completed moves, with all nodes present, needs no question.
 #![forbid(unsafe_code)]
 
@@ -85,8 +86,19 @@ fn check_revival(world: &World, plan: &Plan) -> Result<(), String> {
     }
 }
 
+fn check_only_own_copies(world: &World, plan: &Plan) -> Result<(), String> {
+    let newcomers = plan.newcomers.values().flat_map(|partitions| partitions.values());
+    let judgements =
+        plan.findings.iter().map(|it| &it.judgement).chain(newcomers.map(|it| &it.judgement));
+    match judgements.flat_map(|it| &it.copies).find(|copy| world.find(copy).is_none()) {
+        Some(copy) => Err(format!("it offers {copy:?}, which is of another cluster")),
+        None => Ok(()),
+    }
+}
+
 fn check(world: &World) -> Result<bool, String> {
     let plan = world.plan();
+    check_only_own_copies(world, &plan)?;
     let served = served_unasked(world, &plan);
     match served {
         Some(served) => check_unasked(world, served)?,

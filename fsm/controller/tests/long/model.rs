@@ -7,12 +7,12 @@ use holdfast_consensus::rivals::descendant;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_controller::records::Decision;
 use holdfast_controller::repair::{
-    Age, Census, Choices, Holdings, PartitionCopy, Plan, Planner, Source,
+    Age, Census, Choices, Holdings, Origin, PartitionCopy, Plan, Planner, Source,
 };
 use holdfast_fsm::records::{Assignment, Owner, ResourceKind, Stamp, Target, VolumeId};
 use holdfast_partitions::plane::{CopyHistory, Sighting, Stage};
 use holdfast_partitions::stamp::is_related;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 
@@ -21,6 +21,12 @@ pub(super) const TOPIC: &str = "orders";
 pub(super) const PARTITION: &str = "orders/0";
 const CLUSTER: ClusterId = ClusterId(7 << 40);
 const OTHER_CLUSTER: ClusterId = ClusterId(9 << 40);
+/// The node that gets the disk of another cluster.
+const NEWCOMER: u64 = NODES + 1;
+/// The state epoch of a cluster that was seeded from the backup. No restore of the model reaches it.
+const SEEDED_EPOCH: u64 = 100;
+/// A record that only another cluster has.
+const FOREIGN_RECORD: Records = 1 << (Records::BITS - 1);
 
 type Records = u32;
 
@@ -78,6 +84,8 @@ struct Metadata {
     row: Option<Row>,
     from: Option<u64>,
     settled: Vec<u64>,
+    /// The state epoch of the cluster that has this metadata.
+    epoch: u64,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -86,6 +94,8 @@ pub(super) struct World {
     index: u64,
     now: Metadata,
     backup: Metadata,
+    /// The state epoch of the backup that was restored last.
+    source: u64,
     directories: Vec<Directory>,
     /// The acknowledged records of the newest topic that no operator has given up.
     acknowledged: Records,
@@ -121,6 +131,17 @@ fn owner(n: u64) -> Owner {
     Owner { node: format!("n{n}"), volume: VolumeId(n.into()) }
 }
 
+/// The id of the cluster in a state epoch. Each restore creates another.
+fn cluster(epoch: u64) -> ClusterId {
+    descendant(CLUSTER, ClusterId(epoch.into()))
+}
+
+impl Directory {
+    fn is_foreign(&self) -> bool {
+        [OTHER_CLUSTER, cluster(SEEDED_EPOCH)].contains(&self.cluster)
+    }
+}
+
 fn stamp(kind: ResourceKind, name: &str, (epoch, incarnation): (u64, u64)) -> Stamp {
     Stamp { cluster: CLUSTER, epoch, group: 0, kind, name: name.to_owned(), incarnation }
 }
@@ -134,6 +155,7 @@ impl World {
                 index: 0,
                 now: Metadata::default(),
                 backup: Metadata::default(),
+                source: 0,
                 directories: Vec::new(),
                 acknowledged: 0,
                 produced: 0,
@@ -210,6 +232,7 @@ impl World {
                 let mut world = Self { can_count, ..self.clone() };
                 world.absent = (1..=NODES).filter(|node| absent >> node & 1 == 1).collect();
                 world.add_foreign_disk();
+                world.add_seeded_disk();
                 if is_restored {
                     world.restore();
                 }
@@ -224,11 +247,32 @@ impl World {
         let lost = self.directories.iter().find(|it| self.absent.contains(&it.node));
         let twin = lost.map(|it| Directory {
             cluster: OTHER_CLUSTER,
-            node: NODES + 1,
-            records: 1 << (Records::BITS - 1),
+            node: NEWCOMER,
+            records: FOREIGN_RECORD,
             ..it.clone()
         });
         self.directories.extend(twin);
+    }
+
+    /// A cluster that was seeded from the backup has given up a disk. It has the placement of the backup, and a later one.
+    /// That cluster is a descendant of this one, and a sibling once this one is restored.
+    fn add_seeded_disk(&mut self) {
+        let Some(row) = self.backup.row else { return };
+        let later = (SEEDED_EPOCH, u64::MAX);
+        for (placed, forced_at) in [(row.placed, row.forced_at), (later, Some(later.1))] {
+            let stage = Stage::Opened { successor: None };
+            self.directories.push(Directory {
+                cluster: cluster(SEEDED_EPOCH),
+                node: NEWCOMER,
+                topic: row.topic,
+                placed,
+                records: FOREIGN_RECORD,
+                history: Some(CopyHistory { stage, forced_at, epoch: SEEDED_EPOCH }),
+                is_closed: false,
+                is_discarded: false,
+                leads_to: 0,
+            });
+        }
     }
 
     fn next_age(&mut self) -> (u64, u64) {
@@ -242,13 +286,13 @@ impl World {
 
     fn position(&self, placed: (u64, u64), node: u64) -> Option<usize> {
         let is_there = |it: &Directory| it.placed == placed && it.node == node;
-        self.directories.iter().position(|it| is_there(it) && it.cluster != OTHER_CLUSTER)
+        self.directories.iter().position(|it| is_there(it) && !it.is_foreign())
     }
 
     fn create_directory(&mut self, placed: (u64, u64), node: u64) {
         let topic = self.row().topic;
         self.directories.push(Directory {
-            cluster: CLUSTER,
+            cluster: cluster(self.epoch),
             node,
             topic,
             placed,
@@ -388,7 +432,8 @@ impl World {
     fn restore(&mut self) {
         self.epoch += 1;
         self.has_histories = true;
-        self.now = self.backup.clone();
+        self.source = self.backup.epoch;
+        self.now = Metadata { epoch: self.epoch, ..self.backup.clone() };
         let Some(row) = self.now.row else { return };
         for (placed, node) in [(row.placed, row.node)].into_iter().chain(row.target) {
             let Some(at) = self.position(placed, node).filter(|at| self.is_usable(*at)) else {
@@ -396,6 +441,7 @@ impl World {
             };
             // A restore undoes a deletion.
             self.directories[at].is_discarded = false;
+            self.directories[at].cluster = cluster(self.epoch);
             self.record(at, true);
         }
     }
@@ -464,20 +510,35 @@ impl World {
             has_moved: it.is_closed,
             is_discarded: it.is_discarded,
             history: it.history,
+            made_by: (it.cluster != cluster(self.epoch)).then(|| it.cluster.to_string()),
             ..PartitionCopy::default()
         }
     }
 
+    /// The directories of this cluster and its ancestors on the reporting nodes.
     fn present(&self) -> impl Iterator<Item = &Directory> {
-        let cluster = descendant(CLUSTER, ClusterId(self.epoch.into()));
-        let is_reported = move |it: &&Directory| {
-            !self.absent.contains(&it.node) && is_related(it.cluster, cluster)
-        };
-        self.directories.iter().filter(is_reported)
+        self.directories.iter().filter(|it| !self.absent.contains(&it.node) && !it.is_foreign())
     }
 
     pub(super) fn reported(&self) -> Vec<PartitionCopy> {
         self.present().map(|it| self.describe(it)).collect()
+    }
+
+    /// What a node lists. The first one that reports was restored, and every disk but the newcomer's has been in each cluster.
+    fn holdings(&self, node: u64) -> Holdings {
+        let is_listed = |it: &&Directory| it.node == node && is_related(it.cluster, CLUSTER);
+        let missing = self.now.row.filter(|_| self.served().is_none()).map(|it| it.placed.into());
+        let is_restored = self.epoch > 0 && (1..node).all(|it| self.absent.contains(&it));
+        let earlier_epochs =
+            if node == NEWCOMER { SEEDED_EPOCH..SEEDED_EPOCH + 1 } else { 0..self.epoch };
+        Holdings {
+            volume: owner(node).volume.to_string(),
+            copies: self.directories.iter().filter(is_listed).map(|it| self.describe(it)).collect(),
+            missing: missing.into_iter().collect(),
+            source: is_restored.then(|| cluster(self.source).to_string()),
+            earlier_clusters: earlier_epochs.map(|epoch| cluster(epoch).to_string()).collect(),
+            ..Holdings::default()
+        }
     }
 
     pub(super) fn assignment(&self) -> Option<Assignment> {
@@ -499,23 +560,18 @@ impl World {
     /// The plan after the operator has declared the absent nodes lost.
     pub(super) fn plan(&self) -> Plan {
         let mut census = Census::default();
-        let reported = self.reported();
-        for node in (1..=NODES + 1).filter(|node| !self.absent.contains(node)).map(owner) {
-            let copies = reported.iter().filter(|it| it.node == node.node).cloned().collect();
-            let missing =
-                self.now.row.filter(|_| self.served().is_none()).map(|it| it.placed.into());
-            let volume = node.volume.to_string();
-            let holdings = Holdings {
-                volume,
-                copies,
-                missing: missing.into_iter().collect(),
-                ..Holdings::default()
-            };
-            census.holdings.insert(node, holdings);
+        for node in (1..=NEWCOMER).filter(|node| !self.absent.contains(node)) {
+            census.holdings.insert(owner(node), self.holdings(node));
         }
+        let origin = Origin {
+            cluster: cluster(self.epoch).to_string(),
+            epoch: self.epoch,
+            is_checked: false,
+            recorded: BTreeSet::new(),
+        };
         let choices = Choices::default();
         let decisions = BTreeMap::from([(PARTITION.to_owned(), self.decision())]);
-        let mut planner = Planner::new(&census, &choices, &decisions, self.epoch);
+        let mut planner = Planner::new(&census, &choices, &decisions, &origin);
         self.assignment().into_iter().for_each(|row| planner.add(row));
         let topic_of = |_: &str| Ok::<_, Infallible>(self.now.row.map(|row| row.topic.into()));
         let Ok(plan) = planner.finish(topic_of, BTreeMap::new());
@@ -554,7 +610,7 @@ impl World {
     pub(super) fn is_simple_restore(&self) -> bool {
         let is_moving = self.directories.iter().any(|it| {
             matches!(it.history, Some(CopyHistory { stage: Stage::Opened { successor: Some(to) }, .. })
-                if self.directories.iter().all(|other| other.placed.1 < to))
+                if self.present().all(|other| other.placed.1 < to))
         });
         self.is_simple && self.absent.is_empty() && !is_moving
     }

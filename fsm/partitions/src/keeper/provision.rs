@@ -8,6 +8,7 @@ use crate::guard::{Claim, Keep};
 use crate::metadata::Metadata;
 use crate::plane::{Place, PlaneError};
 use crate::stamp::CopyStamp;
+use holdfast_consensus::ClusterId;
 use holdfast_disk::Disk;
 use std::collections::BTreeMap;
 
@@ -52,12 +53,14 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     ///
     /// For the copy of a revived topic, `origin_of` returns its stamp with the earlier topic,
     /// whose directories it continues. If a repair has chosen a copy, that stamp has the incarnation of its placement.
+    /// A new placement continues only from the copies of the clusters that `is_ours` approves.
     #[doc(hidden)]
     pub fn provide(
         &self,
         mut wanted: Vec<Wanted>,
         mut creates: usize,
         origin_of: &dyn Fn(&CopyStamp) -> CopyStamp,
+        is_ours: &dyn Fn(ClusterId) -> bool,
     ) -> Result<Shortfall, PassError> {
         let (epoch, stored) = (self.current_epoch()?, self.storage.inventory()?);
         let live =
@@ -73,7 +76,10 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 Some(_) if is_inherited && self.host.length(&place) > Some(0) => Source::Lost,
                 Some(Ok(found)) if found == copy => Source::Present,
                 Some(_) => Source::Adopt(place.clone()),
-                None => self.source(&stock, wanted, &origin, stored.covers(&copy.placed, epoch)),
+                None => {
+                    let may_have_existed = stored.covers(&copy.placed, epoch);
+                    self.source(&stock, wanted, &origin, may_have_existed, is_ours)
+                }
             };
             let is_usable = match source {
                 Source::Present => Ok(true),
@@ -140,6 +146,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         Wanted { copy, length }: &Wanted,
         origin: &CopyStamp,
         may_have_existed: bool,
+        is_ours: &dyn Fn(ClusterId) -> bool,
     ) -> Source {
         let related = [copy, origin].into_iter().flat_map(|of| {
             let found = stock.get(&(of.topic.incarnation, of.partition)).into_iter().flatten();
@@ -154,7 +161,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 let is_chosen = |it: &CopyStamp| it.placed.incarnation == origin.placed.incarnation;
                 related
                     .map(|(it, _)| it)
-                    .filter(|it| age(it) < age(copy))
+                    .filter(|it| age(it) < age(copy) && is_ours(it.cluster()))
                     .filter(|it| is_chosen(it) || !self.storage.is_unused(&Place::of(it)))
                     .max_by_key(|it| (is_chosen(it), age(it)))
                     .map_or(Source::Empty, |it| Source::Adopt(Place::of(it)))

@@ -3,7 +3,7 @@
 use super::files::{self, Checksummed};
 use super::layout::{DATA_DIR, INVENTORY_FILE, VOLUME_FILE};
 use super::{PartitionStorage, PlaneError, Volume};
-use crate::stamp::Stamp;
+use crate::stamp::{Stamp, is_related};
 use holdfast_consensus::ClusterId;
 use holdfast_disk::Disk;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,14 @@ impl Inventory {
 impl<D: Disk> PartitionStorage<D> {
     pub(crate) fn inventory(&self) -> Result<Inventory, PlaneError> {
         Inventory::read(&self.disk)
+    }
+
+    /// The other related clusters that have owned this volume.
+    #[doc(hidden)]
+    pub fn earlier_clusters(&self) -> Result<BTreeSet<ClusterId>, PlaneError> {
+        let own = self.volume().cluster;
+        let owners = self.inventory()?.owners.into_iter().map(|(cluster, _)| cluster);
+        Ok(owners.filter(|cluster| *cluster != own && is_related(*cluster, own)).collect())
     }
 
     pub(crate) fn store_inventory(&self, inventory: &Inventory) -> Result<(), PlaneError> {

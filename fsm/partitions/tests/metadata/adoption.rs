@@ -162,6 +162,7 @@ fn provide(
         vec![Wanted { copy: copy(0), length }],
         1,
         &Clone::clone,
+        &|_| true,
     )
 }
 

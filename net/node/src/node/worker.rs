@@ -477,10 +477,12 @@ impl Passes {
             origin.placed.incarnation = chosen.unwrap_or(copy.placed.incarnation);
             origin
         };
+        let own = self.reconciler.plane().volume().cluster;
+        let is_ours = |cluster| goals.may_continue_from(cluster, own, at.epoch);
         let (due, unrecorded) = self.record(&rows, at);
         // A directory gets its history before it exists.
         let creates = if unrecorded.failed.is_some() { 0 } else { creates };
-        let mut result = self.reconciler.provide(due, creates, &origin_of)?;
+        let mut result = self.reconciler.provide(due, creates, &origin_of, &is_ours)?;
         result.pending += unrecorded.pending;
         result.lost.extend(unrecorded.lost);
         let forgotten = self.reconciler.plane().forget_histories(rows.keys());

@@ -43,14 +43,18 @@ impl Lister {
             |why: PlaneError| Error::unavailable(format!("cannot list the partitions: {why}"));
         let storage = self.partitions.plane();
         // The directory of an unrelated cluster is never a copy, although it may have the same names and numbers.
+        // The plan decides which related clusters count.
         let is_wanted = |stamp: &CopyStamp| {
             is_related(stamp.cluster(), storage.volume().cluster)
                 && partition.is_none_or(|name| stamp.placed.name == name)
         };
         let quarantined = BTreeSet::from_iter(self.node.partition_alarms().quarantined);
+        let earlier_clusters = storage.earlier_clusters().map_err(unreadable)?;
         let mut holdings = Holdings {
             volume: storage.volume().volume.to_string(),
             missing: self.node.report().lost.iter().map(age).collect(),
+            source: self.node.host().source_cluster().map(|cluster| cluster.to_string()),
+            earlier_clusters: earlier_clusters.iter().map(ToString::to_string).collect(),
             ..Holdings::default()
         };
         for found in storage.list().map_err(unreadable)? {
@@ -91,6 +95,8 @@ impl Lister {
             has_moved: closed_at.is_some(),
             is_discarded: false,
             made_on: (stamp.volume != storage.volume().volume).then(|| stamp.volume.to_string()),
+            made_by: (stamp.cluster() != storage.volume().cluster)
+                .then(|| stamp.cluster().to_string()),
             history: storage.history(stamp)?,
         })
     }

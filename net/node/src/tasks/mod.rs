@@ -17,6 +17,7 @@ mod tend;
 
 use crate::node::Node;
 use holdfast_controller::history::History;
+use holdfast_controller::move_gate::MoveGate;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::placement::Placement;
 use holdfast_host::internal::spawn_critical;
@@ -49,7 +50,7 @@ pub(crate) fn spawn(node: &Arc<Node>, disk: RealDisk) {
     spawn_critical("alarms", alarms::run(Arc::clone(node)));
     spawn_critical("membership changes", member_changes::run(Arc::clone(node)));
     let expectation = member_changes::expect_restored_members(Arc::clone(node), disk.clone());
-    let gate = move_gate::run(Arc::clone(node));
+    let gate = move_gate::run(Arc::clone(node), MoveGate::default());
     spawn_critical("restored members and partitions", async move {
         // A census is complete only if it knows the nodes that the restore expects.
         expectation.await;
