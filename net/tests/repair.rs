@@ -108,6 +108,32 @@ fn a_second_restore_of_an_image_uses_the_copies_of_the_first() {
 }
 
 #[test]
+fn a_replacement_gets_no_intact_partition_before_the_repair() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    done(&run(&trio, "cluster rules --rebalance-on-join on"));
+    done(&run(&trio, "topic create orders --partitions 6"));
+    done(&run(&trio, "node rebalance --yes"));
+    let intact = |trio: &Cluster| {
+        ["n1", "n2"].map(|node| done(&run(trio, &format!("partition list --node {node}"))))
+    };
+    let before = eventually("two partitions on each node", || {
+        Some(intact(&trio))
+            .filter(|lists| lists.iter().all(|it| it.matches("orders/").count() == 2))
+    });
+    trio.wipe(2);
+    replace_n3(&mut trio);
+    next_step(&trio, "find_disks");
+    assert!(
+        last_words(&run(&trio, "node rebalance --yes --timeout 4"), 3).contains("needs a repair")
+    );
+    done(&run(&trio, "partition repair --accept-loss --yes"));
+    done(&run(&trio, "node rebalance --yes"));
+    assert_eq!(intact(&trio), before);
+}
+
+#[test]
 fn a_topic_with_the_longest_name_can_be_repaired() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

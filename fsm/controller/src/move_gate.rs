@@ -22,6 +22,11 @@ const CENSUS_PAUSE: Micros = 2_000_000;
 /// A census reads every directory, so the pause is at least this many times as long as the census.
 const REST: u64 = 4;
 
+/// The pause after a census that took this long.
+pub(crate) fn census_pause(took: Micros) -> Micros {
+    CENSUS_PAUSE.max(REST * took)
+}
+
 /// Asks the host for a census. The response is its plan, or `None` if it has failed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct TakeCensus;
@@ -73,7 +78,7 @@ impl Duty for MoveGate {
                     cx.notices.push(Notice::Info(WAITS_FOR_REPAIR.to_owned()));
                 }
                 let took = cx.observed.now.saturating_sub(self.census_started);
-                Action::Wait(CENSUS_PAUSE.max(REST * took))
+                Action::Wait(census_pause(took))
             }
             Event::Proposed(_) => Action::Wait(CENSUS_PAUSE),
         })

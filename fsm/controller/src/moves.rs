@@ -7,15 +7,19 @@
 //! A few partitions move at a time. A broker copies their records and completes each move. The
 //! target node completes the move of an empty partition.
 //!
-//! After a restore or a recovery, the [gate](crate::move_gate) holds these moves back.
+//! After a restore or a recovery, the [gate](crate::move_gate) holds these moves back. At other times, a census comes
+//! first, and no move starts while a partition needs a repair. A plan would count a lost disk's partitions for nobody,
+//! and fill its replacement with intact ones. Only the partitions of a volume that was declared lost are exempt.
 //!
 //! A move takes two entries: one sets the target, and one changes the owner. If the target is
 //! unreachable for 30 seconds, the leader chooses another target. Drain and rebalance requests are
 //! replicated, so the next leader continues them.
 
 use crate::duty::answer;
+use crate::move_gate::{TakeCensus, census_pause};
 use crate::ownership::{Ownership, eligible};
 use crate::records::{Codec, PartitionGoals, Rules, brokers};
+use crate::repair::Plan;
 use crate::{Action, Context, Duty, Event, Notice, Observation, Proposal, Reply, Step};
 use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
@@ -24,7 +28,6 @@ use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_fsm::{Answer, Command, ReadError};
 use holdfast_partitions::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// The pause in planning after a pass is at least this many times as long as the pass.
@@ -49,7 +52,17 @@ pub struct Moves {
     memory: Memory,
     /// Nothing is planned before this time. A volume that returns is still noticed.
     rests_until: Micros,
+    last_census: Option<Checked>,
     in_flight: Option<InFlight>,
+}
+
+/// The result of a census.
+#[derive(Debug)]
+struct Checked {
+    allows_moves: bool,
+    valid_until: Micros,
+    /// The live owners at its start. A replaced disk makes it invalid at once.
+    live: Vec<Owner>,
 }
 
 /// What a leader remembers between consecutive passes. A skipped or failed pass clears it, because a
@@ -79,6 +92,10 @@ enum InFlight {
     VolumesReturned,
     /// Starts a rebalance for a new voter.
     VoterJoined,
+    Census {
+        started: Micros,
+        live: Vec<Owner>,
+    },
     Pass {
         started: Micros,
         ends_rebalance: bool,
@@ -86,12 +103,12 @@ enum InFlight {
 }
 
 impl Duty for Moves {
-    type Request = Infallible;
-    type Response = Infallible;
+    type Request = TakeCensus;
+    type Response = Option<Plan>;
     const POLL: Micros = 200_000;
     const PLACES_PARTITIONS: bool = true;
 
-    fn step(&mut self, event: Event<Infallible>, cx: &mut Context<'_>) -> Step<Infallible> {
+    fn step(&mut self, event: Event<Option<Plan>>, cx: &mut Context<'_>) -> Step<TakeCensus> {
         let observed = cx.observed;
         match (event, self.in_flight.take()) {
             (Event::Confirmed, Some(InFlight::Barrier(term))) => self.confirmed = Some(term),
@@ -112,6 +129,11 @@ impl Duty for Moves {
                 let took = observed.now.saturating_sub(started).min(Self::TIMEOUT);
                 self.rests_until = observed.now + REST * took;
             }
+            (Event::Response(plan), Some(InFlight::Census { started, live })) => {
+                let allows_moves = plan.is_some_and(|plan| !plan.needs_repair);
+                let valid_until = observed.now + census_pause(observed.now.saturating_sub(started));
+                self.last_census = Some(Checked { allows_moves, valid_until, live });
+            }
             _ if observed.is_new_leader() => {}
             _ if !(observed.is_leader && observed.is_ready) => {
                 *self = Self::default();
@@ -129,7 +151,7 @@ impl Duty for Moves {
 }
 
 impl Moves {
-    fn pass(&mut self, cx: &mut Context<'_>) -> Step<Infallible> {
+    fn pass(&mut self, cx: &mut Context<'_>) -> Step<TakeCensus> {
         let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));
         let mut memory = std::mem::take(&mut self.memory);
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
@@ -168,8 +190,22 @@ impl Moves {
             goals.clear_lost(live);
             self.in_flight = Some(InFlight::VolumesReturned);
         } else {
-            commands = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
-            let is_still = commands.is_empty() && ownership.moving.is_empty();
+            let planned = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
+            commands = planned.at_once;
+            let is_still = commands.is_empty()
+                && planned.after_census.is_empty()
+                && ownership.moving.is_empty();
+            let is_valid = |it: &&Checked| observed.now < it.valid_until && it.live == *live;
+            match self.last_census.as_ref().filter(is_valid) {
+                Some(checked) if checked.allows_moves => commands.extend(planned.after_census),
+                None if commands.is_empty() && !planned.after_census.is_empty() => {
+                    self.memory = memory;
+                    self.in_flight =
+                        Some(InFlight::Census { started: observed.now, live: inputs.live });
+                    return Ok(Action::Request(TakeCensus));
+                }
+                Some(_) | None => {}
+            }
             let ends_rebalance = is_still && ownership.wishes.rebalance && !ownership.holds_moves;
             if ends_rebalance {
                 goals.end_rebalance(voters, &inputs.members);
@@ -232,13 +268,21 @@ fn voters_to_rebalance(
     Ok(live.values().map(ToString::to_string).collect())
 }
 
+/// The commands of one pass.
+struct Planned {
+    /// These abort moves, or take partitions off lost volumes.
+    at_once: Vec<Command>,
+    /// These start the other moves.
+    after_census: Vec<Command>,
+}
+
 /// Returns the commands that abort, force and start moves.
 fn plan(
     ownership: &Ownership,
     live: &[Owner],
     silence: &dyn Fn(&Owner) -> Duration,
     cx: &mut Context<'_>,
-) -> Vec<Command> {
+) -> Planned {
     let goals = &ownership.wishes;
     let (mut commands, mut active) = (Vec::new(), 0);
     for row in &ownership.moving {
@@ -264,15 +308,16 @@ fn plan(
         active += usize::from((live.contains(from) || goals.is_lost(from)) && live.contains(to));
     }
     let room = CONCURRENT_MOVES.saturating_sub(active);
-    let mut moves = match ownership.holds_moves {
-        true => ownership.abandoned(live, room),
-        false => ownership.drained(live, room),
-    };
-    if moves.is_empty() && goals.rebalance && !ownership.holds_moves {
+    let abandoned = ownership.abandoned(live, room);
+    if ownership.holds_moves || !abandoned.is_empty() {
+        commands.extend(abandoned.into_iter().map(start));
+        return Planned { at_once: commands, after_census: Vec::new() };
+    }
+    let mut moves = ownership.drained(live, room);
+    if moves.is_empty() && goals.rebalance {
         moves = ownership.rebalanced(live, room);
     }
-    commands.extend(moves.into_iter().map(start));
-    commands
+    Planned { at_once: commands, after_census: moves.into_iter().map(start).collect() }
 }
 
 /// If the record has changed since it was read, the command fails and the next pass decides again.

@@ -181,7 +181,10 @@ impl ClusterView {
     fn describe_first_move(&self, from: impl Fn(&str) -> bool) -> String {
         let row = self.ownership.moving.iter().find(|row| from(&row.owner.node));
         row.and_then(|row| Some((row, row.target.as_ref()?))).map_or_else(
-            String::new,
+            || {
+                "; none moves while a partition needs a repair, which `holdfast health` shows"
+                    .to_owned()
+            },
             |(row, to)| {
                 let (topic, partition) = (&row.topic.name, row.partition);
                 format!("; moving {topic}/{partition} to {}", to.owner.node)

@@ -299,7 +299,8 @@ impl Facts {
                 && !known.any(|(id, name)| goal.is_newcomer(*id, name))
         };
         let advances = |goal: &&MemberGoal| {
-            let waits_for_repair = self.holds_moves && goal.verb == Verb::LeaveWhenDrained;
+            let holds_moves = self.holds_moves || self.plan.needs_repair;
+            let waits_for_repair = holds_moves && goal.verb == Verb::LeaveWhenDrained;
             !lacks_newcomer(goal) && !waits_for_repair && self.groups_without_quorum.is_empty()
         };
         (self.goals.iter().filter(lacks_newcomer).cloned().map(NextStep::StartNewcomer))

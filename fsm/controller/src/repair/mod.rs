@@ -130,6 +130,8 @@ pub struct Plan {
     pub quarantined: BTreeMap<String, BTreeSet<String>>,
     /// The clusters whose copies were considered, as [`PartitionGoals::lineage`] stores them.
     pub lineage: BTreeSet<String>,
+    /// True if a partition needs a repair or a new owner, even if every member that is down returns with its disk.
+    pub needs_repair: bool,
 }
 
 impl Plan {

@@ -120,6 +120,9 @@ impl<'a> Planner<'a> {
             (is_other && !is_on_owner && self.choices.accepts_loss).then_some(listing)
         };
         if let Some(judgement) = basis.judge(&copies).or_else(revised) {
+            // Its owner may return with the copy, unless another disk runs under that name.
+            let is_replaced = census.running.iter().any(|it| it.node == row.owner.node);
+            self.plan.needs_repair |= is_replaced || !census.silent.contains_key(&row.owner.node);
             self.plan.findings.push(Finding { row, served: served.cloned(), judgement });
         }
     }
@@ -173,6 +176,8 @@ impl<'a> Planner<'a> {
             }
         }
         plan.quarantined.retain(|_, directories| !directories.is_empty());
+        plan.needs_repair |=
+            !(plan.revivals.is_empty() && plan.namesakes.is_empty() && plan.heirs.is_empty());
         Ok(plan)
     }
 

@@ -8,6 +8,7 @@ use holdfast_consensus::{
 };
 use holdfast_controller::moves::{Moves, complete};
 use holdfast_controller::records::{Codec, Drain, PartitionGoals};
+use holdfast_controller::repair::Plan;
 use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation, Peer, Proposal};
 use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner, VolumeId};
@@ -201,6 +202,11 @@ impl Host {
         self.run_with(duty, duration, |_, _| panic!("unexpected request"));
     }
 
+    /// Runs the moves in a cluster in which no partition needs a repair.
+    pub(crate) fn run_moves(&mut self, moves: &mut Moves, duration: Micros) {
+        self.run_with(moves, duration, |_, _| Some(Plan::default()));
+    }
+
     pub(crate) fn propose(&mut self, proposal: Proposal) -> Result<Bytes, String> {
         let command = proposal.encode(self.proposed.len() as u128).expect("encodes");
         self.proposed.push(proposal);
@@ -230,7 +236,7 @@ pub(crate) fn moving(host: &Host) -> Vec<(String, String)> {
 pub(crate) fn run_with_broker(host: &mut Host) {
     for _ in 0..6 {
         host.observed.term.0 += 1;
-        host.run(&mut Moves::default(), SECOND);
+        host.run_moves(&mut Moves::default(), SECOND);
         assert!(moving(host).len() <= 16);
         for row in host.assignments() {
             if let Some(target) = &row.target {

@@ -37,10 +37,10 @@ fn no_stored_goal_moves_a_partition_until_a_census_is_clean() {
             None
         });
         let mut moves = Moves::default();
-        host.run(&mut moves, 60 * SECOND);
+        host.run_moves(&mut moves, 60 * SECOND);
         assert_eq!((censuses, host.proposed.len()), (5, 0));
         host.run_with(&mut MoveGate::default(), SECOND, |_, _| Some(Plan::default()));
-        host.run(&mut moves, SECOND);
+        host.run_moves(&mut moves, SECOND);
         assert!(host.spread()[2] < 6 || !moving(&host).is_empty());
         host.run(&mut MoveGate::default(), 10 * SECOND);
     }
@@ -58,7 +58,7 @@ fn a_loss_that_is_declared_after_the_restore_passes_the_gate() {
     let mut renewed = goals(&host);
     renewed.draining.get_mut("n3").unwrap().declare_lost(&[owner(3).volume.to_string()].into(), 0);
     host.put(PartitionGoals::KEY, renewed.encode());
-    host.run(&mut Moves::default(), 10 * SECOND);
+    host.run_moves(&mut Moves::default(), 10 * SECOND);
     assert_eq!((host.spread(), moving(&host)), ([2, 2, 0], Vec::new()));
 }
 
@@ -68,7 +68,7 @@ fn a_restored_move_is_not_aborted_before_the_census() {
     host.place("t", 1, 1, Some(3));
     drain(&mut host, 3, &[]);
     restore(&mut host);
-    host.run(&mut Moves::default(), 60 * SECOND);
+    host.run_moves(&mut Moves::default(), 60 * SECOND);
     assert_eq!(host.proposed, []);
 }
 

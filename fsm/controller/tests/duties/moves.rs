@@ -1,8 +1,10 @@
 use crate::host::{Host, SECOND, drain, goals, moving, owner, run_with_broker, voters};
 use holdfast_consensus::Term;
+use holdfast_controller::move_gate::TakeCensus;
 use holdfast_controller::moves::Moves;
 use holdfast_controller::records::brokers::{lease_key, record_key};
 use holdfast_controller::records::{Codec, PartitionGoals, Rules};
+use holdfast_controller::repair::Plan;
 use holdfast_controller::{Action, Duty, Event};
 
 #[test]
@@ -14,7 +16,7 @@ fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
     assert_eq!(host.spread(), [20, 20, 0]);
     assert!(goals(&host).drains("n3"));
     host.configure(voters(1..=2));
-    host.run(&mut Moves::default(), SECOND);
+    host.run_moves(&mut Moves::default(), SECOND);
     assert_eq!(goals(&host), PartitionGoals::default());
 }
 
@@ -30,18 +32,18 @@ fn a_rebalance_ends_with_an_even_spread() {
 #[test]
 fn a_leader_plans_only_after_a_barrier_in_its_own_term() {
     let (mut host, mut moves) = (Host::new(), Moves::default());
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     host.place("t", 1, 3, None);
     (host.observed.term, host.has_quorum) = (Term(2), false);
     drain(&mut host, 3, &[]);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(host.proposed, []);
     // A new leader also waits for the voters that have not responded yet.
     (host.observed.leader_since, host.has_quorum) = (Some(host.observed.now), true);
     host.set_peer(2, true, None);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(host.proposed, []);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(moving(&host).len(), 1);
 }
 
@@ -52,10 +54,10 @@ fn moves_off_an_unavailable_node_do_not_block_other_moves() {
     host.place("b", 24, 2, None);
     drain(&mut host, 2, &[]);
     drain(&mut host, 3, &[]);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(host.proposed, []);
     host.set_peer(3, false, None);
-    host.run(&mut moves, 60 * SECOND);
+    host.run_moves(&mut moves, 60 * SECOND);
     assert_eq!((moving(&host).len(), host.spread()), (32, [0, 24, 16]));
 }
 
@@ -65,10 +67,10 @@ fn a_drain_aborts_its_moves_to_a_node_whose_broker_has_died() {
     host.place("drained", 1, 1, Some(2));
     host.place("manual", 1, 3, Some(2));
     drain(&mut host, 1, &[]);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(host.proposed, []);
     host.put(record_key("n2"), r#"{"member":2}"#);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(moving(&host), [("n1".into(), "n3".into()), ("n3".into(), "n2".into())]);
 }
 
@@ -79,10 +81,10 @@ fn a_move_is_aborted_after_its_target_was_silent_for_30_seconds_without_interrup
     drain(&mut host, 1, &[]);
     for (is_up, seconds) in [(false, 29), (true, 1), (false, 30)] {
         host.set_peer(2, is_up, is_up.then_some(0));
-        host.run(&mut moves, seconds * SECOND);
+        host.run_moves(&mut moves, seconds * SECOND);
     }
     assert_eq!(host.proposed, []);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert_eq!(moving(&host), [("n1".into(), "n3".into())]);
 }
 
@@ -92,7 +94,7 @@ fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silen
     host.place("t", 1, 3, Some(1));
     let mut run = |host: &mut Host, is_up, duration| {
         host.set_peer(3, is_up, is_up.then_some(0));
-        host.run(&mut moves, duration);
+        host.run_moves(&mut moves, duration);
         host.spread()
     };
     drain(&mut host, 3, &[9]);
@@ -108,12 +110,12 @@ fn records_are_abandoned_only_on_a_volume_that_was_declared_lost_and_stays_silen
 }
 
 /// The silent volume of n3 is declared lost, and the commit of one pass takes five seconds.
-fn after_a_slow_pass() -> (Host, Moves, Action<std::convert::Infallible>) {
+fn after_a_slow_pass() -> (Host, Moves, Action<TakeCensus>) {
     let (mut host, mut moves) = (Host::new(), Moves::default());
     host.place("t", 1, 3, Some(1));
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[3]);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
     host.advance(5 * SECOND);
     let next = host.step(&mut moves, Event::Proposed(Vec::new()));
@@ -126,7 +128,7 @@ fn a_volume_that_returns_after_a_slow_pass_is_noticed_at_once() {
     assert!(matches!(next, Action::Wait(Moves::POLL)));
     assert!(matches!(host.step(&mut moves, Event::Timer), Action::Wait(_)), "it still rests");
     host.set_peer(3, true, Some(0));
-    host.run(&mut moves, Moves::POLL);
+    host.run_moves(&mut moves, Moves::POLL);
     assert!(!goals(&host).is_lost(&owner(3)));
 }
 
@@ -135,11 +137,11 @@ fn a_response_between_two_passes_interrupts_the_silence() {
     let (mut host, mut moves, _) = after_a_slow_pass();
     host.advance(20 * SECOND);
     host.set_peer(3, false, Some(SECOND));
-    host.run(&mut moves, Moves::POLL);
+    host.run_moves(&mut moves, Moves::POLL);
     assert_eq!(host.spread(), [0, 0, 1], "it responded a second ago");
     host.advance(4 * SECOND);
     host.set_peer(3, false, Some(5 * SECOND + Moves::POLL));
-    host.run(&mut moves, Moves::POLL);
+    host.run_moves(&mut moves, Moves::POLL);
     assert_eq!(host.spread(), [1, 0, 0]);
 }
 
@@ -149,7 +151,7 @@ fn a_response_during_a_rest_counts_after_its_member_is_removed() {
     host.place("t", 1, 3, Some(1));
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[]);
-    host.run(&mut moves, SECOND);
+    host.run_moves(&mut moves, SECOND);
     assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
     host.advance(5 * SECOND);
     host.step(&mut moves, Event::Proposed(Vec::new()));
@@ -159,9 +161,9 @@ fn a_response_during_a_rest_counts_after_its_member_is_removed() {
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[3]);
     host.configure(voters([1, 2]));
-    host.run(&mut moves, 3 * SECOND);
+    host.run_moves(&mut moves, 3 * SECOND);
     assert_eq!(host.spread(), [0, 0, 1], "it responded three seconds ago");
-    host.run(&mut moves, 4 * SECOND);
+    host.run_moves(&mut moves, 4 * SECOND);
     assert_eq!(host.spread(), [1, 0, 0]);
 }
 
@@ -194,7 +196,7 @@ fn a_new_voter_gets_its_share_once_it_can_take_partitions() {
     let mut host = two_voters(ON_JOIN);
     host.configure(voters(1..=3));
     // It starts a rebalance, and fails before the first move.
-    host.run(&mut Moves::default(), 2 * Moves::POLL);
+    host.run_moves(&mut Moves::default(), 2 * Moves::POLL);
     assert!(goals(&host).rebalance && moving(&host).is_empty());
     host.set_peer(3, false, None);
     run_with_broker(&mut host);
@@ -222,4 +224,41 @@ fn neither_a_restart_nor_a_new_leader_starts_a_rebalance() {
     host.set_peer(2, true, Some(0));
     run_with_broker(&mut host);
     assert_eq!((host.spread(), host.proposed), ([10, 6, 0], vec![]));
+}
+
+fn plan_with_a_finding() -> Plan {
+    Plan { needs_repair: true, ..Plan::default() }
+}
+
+#[test]
+fn no_move_starts_while_a_partition_needs_a_repair() {
+    let setups: [fn(&mut Host); 3] = [
+        |host| host.put(Rules::KEY, r#"{"rebalance_on_join":true}"#),
+        |host| host.put(PartitionGoals::KEY, r#"{"rebalance":true}"#),
+        |host| drain(host, 3, &[]),
+    ];
+    for setup in setups {
+        let mut host = Host::new();
+        let mut moves = Moves::default();
+        host.place("t", 6, 3, None);
+        setup(&mut host);
+        for response in [None, Some(plan_with_a_finding())] {
+            host.run_with(&mut moves, 10 * SECOND, |_, _| response.clone());
+            assert_eq!(moving(&host), []);
+        }
+        host.run_moves(&mut moves, 3 * SECOND);
+        assert_ne!(moving(&host), []);
+    }
+}
+
+#[test]
+fn a_lost_volume_is_drained_while_partitions_need_a_repair() {
+    let mut host = Host::new();
+    host.place("lost", 2, 3, None);
+    host.place("kept", 2, 2, None);
+    drain(&mut host, 2, &[]);
+    drain(&mut host, 3, &[3]);
+    host.set_peer(3, false, None);
+    host.run_with(&mut Moves::default(), 10 * SECOND, |_, _| Some(plan_with_a_finding()));
+    assert_eq!((host.spread(), moving(&host)), ([2, 2, 0], Vec::new()));
 }

@@ -27,14 +27,11 @@ use std::sync::Arc;
 
 /// Starts all of them.
 pub(crate) fn spawn(node: &Arc<Node>, disk: RealDisk) {
-    let (mut placement, mut moves) =
-        (Runner::new(node, Placement::default()), Runner::new(node, Moves::default()));
+    let mut placement = Runner::new(node, Placement::default());
     spawn_critical("partition placement", async move {
         placement.run().await;
     });
-    spawn_critical("partition moves", async move {
-        moves.run().await;
-    });
+    spawn_critical("partition moves", move_gate::run(Arc::clone(node), Moves::default()));
     spawn_critical("partition takeover", takeover::run(Arc::clone(node)));
     spawn_critical("tombstone reaping", reaping::run(Arc::clone(node)));
     spawn_critical("automatic membership", tend::run(Arc::clone(node)));
