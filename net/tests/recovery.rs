@@ -564,3 +564,31 @@ fn after_a_recovery_a_former_member_is_expected_until_it_has_joined_once() {
     done(&run(&trio, "cluster cancel n3"));
     repair_expects(&trio, None);
 }
+
+#[test]
+fn a_waiting_command_does_not_undo_a_cancel() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    // Without a broker, a partition with records never finishes its move.
+    create_on(&trio, 2, "orders");
+    let is_moving = || stdout(&run(&trio, "partition list --moving")).contains("orders/0");
+    for (waits, cancels, error) in [
+        ("partition move orders/0 --to n1", "partition abort orders/0", "was aborted"),
+        ("node drain n3 --yes", "node resume n3", "was resumed"),
+    ] {
+        let mut command = binary();
+        command.args(waits.split(' ')).args(trio.args(&["--timeout", "60"]));
+        let mut waiting = Process::start(command);
+        eventually("the move", || is_moving().then_some(()));
+        sleep(Duration::from_secs(2));
+        done(&run(&trio, cancels));
+        assert_eq!(waiting.ended(), Some(1));
+        assert!(waiting.text().contains(error), "{}", waiting.text());
+        assert!(!stdout(&run(&trio, "node list")).contains("draining"));
+    }
+    let path = "/v1/partitions/orders/0/move?to=n1&recorded=true&timeout_ms=300";
+    done(&run(&trio, "partition abort orders/0"));
+    assert_eq!(trio.call(0, "POST", path, &Value::Null).0, 409);
+    assert!(!is_moving());
+}

@@ -42,11 +42,17 @@ pub struct Pending {
     /// Always false.
     done: bool,
     waits_for: String,
+    /// True if the leader finishes the change unless it is cancelled. Repeat the request with `recorded=true` then.
+    recorded: bool,
 }
 
 impl Pending {
     pub(super) const fn new(waits_for: String) -> Self {
-        Self { done: false, waits_for }
+        Self { done: false, waits_for, recorded: false }
+    }
+
+    pub(super) fn recorded(self, recorded: bool) -> Self {
+        Self { recorded, ..self }
     }
 }
 

@@ -70,6 +70,7 @@ impl Service {
     }
 
     /// Moves a partition to the node `to`, and waits for that. With `lost`, the owner's records are not copied.
+    /// With `is_recorded`, it only waits for a move that an earlier request has started, and fails if that was aborted.
     pub async fn move_partition(
         &self,
         cx: &Context,
@@ -77,21 +78,22 @@ impl Service {
         (topic, number): (&str, u32),
         to: &str,
         lost: bool,
+        is_recorded: bool,
     ) -> Result<Routed<Progress<Moved>>, Error> {
         let node = &*self.node;
         let until = clock::instant() + store::timeout(node, cx.timeout_ms());
         if let Some(answer) = self.relay_with(cx, relay, lost).await? {
             return Ok(Routed::Relayed(answer));
         }
-        let pending = |why| Ok(Routed::Local(Progress::Pending(Pending::new(why))));
+        let pending = |why: Pending| Ok(Routed::Local(Progress::Pending(why)));
         let row = self.assignment(cx, (topic, number)).await?;
-        while let Some(why) = if lost { too_early(node, &row)? } else { None } {
+        while let Some(why) = if lost && !is_recorded { too_early(node, &row)? } else { None } {
             if clock::instant() >= until {
-                return pending(why);
+                return pending(Pending::new(why));
             }
             env::sleep(POLL_EVERY).await;
         }
-        let changed = start_move(self, cx, &row, to, lost).await?;
+        let changed = is_recorded || start_move(self, cx, &row, to, lost).await?;
         loop {
             let view = node.reader().ok_or_else(|| Error::not_ready("the store is not open"))?;
             let row = find(view, topic, number).await?;
@@ -104,9 +106,10 @@ impl Service {
             }
             if clock::instant() >= until {
                 let from = &row.owner.node;
-                return pending(format!(
+                let why = format!(
                     "{topic}/{number} is on its way from {from} to {to}, and its records are copied first"
-                ));
+                );
+                return pending(Pending::new(why).recorded(true));
             }
             env::sleep(POLL_EVERY).await;
         }

@@ -14,7 +14,7 @@ use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_controller::move_gate::WAITS_FOR_REPAIR;
 use holdfast_controller::next_step::RETURN_DISK;
 use holdfast_controller::ownership::{LISTED, Ownership};
-use holdfast_controller::records::{Drain, MemberGoal, Verb};
+use holdfast_controller::records::{Drain, MemberGoal, PartitionGoals, Verb};
 use holdfast_env as env;
 use holdfast_fsm::records::Owner;
 use holdfast_host::clock;
@@ -105,6 +105,12 @@ impl ClusterView {
             draining: self.ownership.wishes.drains(name),
             broker_dead: self.ownership.dead.contains(name),
         }
+    }
+
+    /// True if a recorded drain of this node was ended early. The leader drops the drain of a node that has left, too.
+    fn was_resumed(&self, name: &str) -> bool {
+        !self.ownership.wishes.drains(name)
+            && (self.members.contains(name) || !self.ownership.is_drained(name))
     }
 
     /// Rejects a drain that cannot be carried out.
@@ -217,10 +223,11 @@ fn plan(moves: &[Move]) -> Plan {
     }
 }
 
-/// Polls until no work remains or the deadline passes.
+/// Polls until no work remains or the deadline passes. Only a goal that can be cancelled is reported as recorded.
 async fn wait_until_done(
     node: &Node,
     until: Instant,
+    is_cancellable: bool,
     left: impl Fn(&ClusterView) -> Option<String>,
 ) -> Result<Progress<Finished>, Error> {
     loop {
@@ -229,7 +236,7 @@ async fn wait_until_done(
             return Ok(Progress::Done(Finished { done: true, changed: None }));
         };
         if clock::instant() >= until {
-            return Ok(Progress::Pending(Pending::new(why)));
+            return Ok(Progress::Pending(Pending::new(why).recorded(is_cancellable)));
         }
         env::sleep(POLL_EVERY.max(PAUSE_FACTOR * clock::since(begun))).await;
     }
@@ -313,13 +320,15 @@ impl Service {
     }
 
     /// Moves all partitions off a node, and waits for that. With `lost`, the partitions on its unreachable disks
-    /// continue from the best copies on other members, or else empty.
+    /// continue from the best copies on other members, or else empty. With `is_recorded`, it continues a recorded drain, and
+    /// fails if that was ended.
     pub async fn drain(
         &self,
         cx: &Context,
         relay: &Relay,
         name: &str,
         lost: bool,
+        is_recorded: bool,
     ) -> Result<Routed<Progress<Finished>>, Error> {
         if let Some(answer) = self.relay_with(cx, relay, lost).await? {
             return Ok(Routed::Relayed(answer));
@@ -327,36 +336,57 @@ impl Service {
         let node = &*self.node;
         let until = clock::instant() + store::timeout(node, cx.timeout_ms());
         let cluster = ClusterView::take(node).await?;
+        if is_recorded && cluster.was_resumed(name) {
+            return Err(Error::conflict(format!(
+                "the drain of {name} has ended, because the node was resumed or replaced"
+            )));
+        }
         cluster.check(name, lost)?;
         let published = node.published();
         let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
         let drain = Drain::of(name, &replica.membership, cluster.lost(name, lost));
         let stored =
             cluster.ownership.wishes.draining.get(name).map(|drain| drain.lost_disks.clone());
+        let is_new_loss = !drain.lost_disks.is_subset(&stored.unwrap_or_default());
+        let epoch = store::open_view(node, true)?.held()?.state_epoch;
+        let record = async |lost_disks: &BTreeSet<String>| {
+            let change = |goals: &mut PartitionGoals| {
+                goals.retain(&replica.membership);
+                // Only the first request starts the drain, so that a waiting command cannot undo a resume.
+                if !is_recorded && !goals.drains(name) {
+                    let started = Drain::of(name, &replica.membership, BTreeSet::new());
+                    goals.draining.insert(name.to_owned(), started);
+                }
+                // Repeating the request without `lost` does not withdraw it.
+                if let Some(stored) = goals.draining.get_mut(name) {
+                    stored.declare_lost(lost_disks, epoch);
+                }
+            };
+            goals::change(node, change).await
+        };
         // Once the loss is stored, the leader recreates the remaining partitions empty.
-        while !drain.lost_disks.is_subset(stored.as_ref().unwrap_or(&BTreeSet::new()))
-            && let Some(why) = self.rescue(cx, name, &drain.lost_disks).await?
-        {
+        while is_new_loss && let Some(why) = self.rescue(cx, name, &drain.lost_disks).await? {
             env::sleep(ROUND_PAUSE).await;
             if clock::instant() >= until {
-                return Ok(Routed::Local(Progress::Pending(Pending::new(why))));
+                // A resume must find a drain to end.
+                record(&BTreeSet::new()).await?;
+                return Ok(Routed::Local(Progress::Pending(Pending::new(why).recorded(true))));
             }
         }
-        let epoch = store::open_view(node, true)?.held()?.state_epoch;
-        goals::change(node, |goals| {
-            goals.retain(&replica.membership);
-            // Repeating the request without `lost` does not withdraw it.
-            let stored = goals.draining.entry(name.to_owned()).or_insert_with(|| drain.clone());
-            stored.declare_lost(&drain.lost_disks, epoch);
-        })
-        .await?;
-        let emptied = || wait_until_done(node, until, |cluster| cluster.left(name));
+        let declaration = format!(
+            "accept the loss of the disk of {name}; a partition without a copy starts empty"
+        );
+        let audit = self.audit(cx, is_new_loss.then(|| declaration.into()));
+        let recorded = record(&drain.lost_disks).await;
+        audit.finish(&recorded);
+        recorded?;
+        let emptied = || wait_until_done(node, until, true, |cluster| cluster.left(name));
         Ok(Routed::Local(match emptied().await? {
             // This node leads and has applied the goal, so only its earlier passes can still add a partition.
             Progress::Done(_) if goals::settle_passes(node, until).await? => emptied().await?,
             Progress::Done(_) => {
                 let why = format!("an earlier plan may still give {name} a partition");
-                Progress::Pending(Pending::new(why))
+                Progress::Pending(Pending::new(why).recorded(true))
             }
             pending @ Progress::Pending(_) => pending,
         }))
@@ -417,7 +447,7 @@ impl Service {
         if !is_even(&ClusterView::take(node).await?) {
             goals::change(node, |goals| goals.rebalance = true).await?;
         }
-        wait_until_done(node, until, left).await.map(Routed::Local)
+        wait_until_done(node, until, false, left).await.map(Routed::Local)
     }
 }
 

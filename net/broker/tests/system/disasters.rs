@@ -262,3 +262,24 @@ async fn a_failing_move_does_not_block_a_restarted_owner() {
     assert_eq!(nodes.records("orders", 3).await, b"orders");
     nodes.stop(&[1, 3]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_drain_does_not_undo_a_resume() {
+    let nodes = Nodes::new().await;
+    nodes.stall_a_move().await;
+    let node = nodes.node(1);
+    let ends_with_conflict = async || match node.drain("n3").await {
+        Err(why) if why.kind() == ErrorKind::Conflict => Ok(()),
+        other => Err(other),
+    };
+    let resume_repeatedly = async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(1500)).await;
+            eventually(async || node.resume("n3").await).await;
+        }
+    };
+    tokio::select! {
+        () = eventually(ends_with_conflict) => {}
+        () = resume_repeatedly => {}
+    }
+}

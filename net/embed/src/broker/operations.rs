@@ -1,18 +1,26 @@
 //! Changes of members and of partition owners.
 
 use super::Node;
+use super::metadata::millis;
+use crate::host::RETRY_DELAY;
 use crate::{Error, ErrorKind};
-use holdfast_host::MembershipRequest;
+use holdfast_host::{MembershipRequest, clock};
 use holdfast_node::client::escape;
 use holdfast_node::error::{Error as NodeError, Kind};
 use holdfast_service::leader::{Progress, Relay, Routed};
 use holdfast_service::{Context, Service};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// How long one request waits. Its response tells whether the leader has recorded the change, or whether it was cancelled.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Each of these waits until its change is complete, and is safe to repeat. If the change outlasts the timeout, the error
 /// is [`Unknown`](ErrorKind::Unknown) and says what it waits for. Repeat the call to wait longer.
+///
+/// A call that waits fails with [`Conflict`](ErrorKind::Conflict) once its change is cancelled. A new call starts the change again.
 #[allow(clippy::missing_errors_doc, reason = "they are the same for all methods")]
 impl Node {
     /// Moves a partition of the topic that has this name to the node `to`, with its records.
@@ -34,8 +42,8 @@ impl Node {
     async fn change_owner(&self, of: (&str, u32), to: &str, lost: bool) -> Result<(), Error> {
         holdfast_fsm::rules::topic_name(of.0).map_err(|why| Error::new(ErrorKind::Invalid, why))?;
         let path = format!("/v1/partitions/{}/{}/move?to={}&lost={lost}&", of.0, of.1, name(to)?);
-        let send = |it: Service, cx, relay| async move {
-            it.move_partition(&cx, &relay, of, to, lost).await
+        let send = |it: Service, cx, relay, is_recorded| async move {
+            it.move_partition(&cx, &relay, of, to, lost, is_recorded).await
         };
         self.on_leader("move a partition", &path, send).await
     }
@@ -49,13 +57,15 @@ impl Node {
 
     /// Moves all partitions off a node. It gets no new ones until [`Node::resume`].
     pub async fn drain(&self, node: &str) -> Result<(), Error> {
-        let send = |it: Service, cx, relay| async move { it.drain(&cx, &relay, node, false).await };
+        let send = |it: Service, cx, relay, is_recorded| async move {
+            it.drain(&cx, &relay, node, false, is_recorded).await
+        };
         self.on_leader("drain a node", &format!("/v1/nodes/{}/drain?", name(node)?), send).await
     }
 
     /// Lets a drained node get partitions again.
     pub async fn resume(&self, node: &str) -> Result<(), Error> {
-        let send = |it: Service, cx, relay| async move {
+        let send = |it: Service, cx, relay, _| async move {
             Ok(match it.resume(&cx, &relay, node).await? {
                 Routed::Local(done) => Routed::Local(Progress::<_>::Done(done)),
                 Routed::Relayed(response) => Routed::Relayed(response),
@@ -66,7 +76,7 @@ impl Node {
 
     /// Spreads the partitions evenly.
     pub async fn rebalance(&self) -> Result<(), Error> {
-        let send = |it: Service, cx, relay| async move { it.rebalance(&cx, &relay).await };
+        let send = |it: Service, cx, relay, _| async move { it.rebalance(&cx, &relay).await };
         self.on_leader("rebalance", "/v1/rebalance?", send).await
     }
 
@@ -114,44 +124,55 @@ impl Node {
         request: MembershipRequest,
     ) -> Result<(), Error> {
         let (path, request) = (format!("/v1/members/{}/{verb}", name(node)?), &request);
-        let send = |it: Service, cx, relay| async move {
-            it.change_member(&cx, &relay, node, Some(request.clone())).await
+        let send = |it: Service, cx, relay, is_recorded| async move {
+            it.pursue_change(&cx, &relay, node, Some(request.clone()), is_recorded).await
         };
         self.on_leader("change a member", &path, send).await
     }
 
-    /// `path` requests the same change from the leader, and ends with `?` or `&`.
+    /// `path` requests the same change from the leader, and ends with `?` or `&`. The last argument of `send` is true
+    /// once the leader has recorded the change.
     async fn on_leader<T: Serialize, W: Serialize, F>(
         &self,
         action: &str,
         path: &str,
-        send: impl Fn(Service, Context, Relay) -> F,
+        send: impl Fn(Service, Context, Relay, bool) -> F,
     ) -> Result<(), Error>
     where
         F: Future<Output = Result<Routed<Progress<T, W>>, NodeError>>,
     {
-        let (is_sent, send) = (&AtomicBool::new(false), &send);
-        let attempt = |service, cx, within| async move {
+        let is_sent = &AtomicBool::new(false);
+        let is_recorded = &AtomicBool::new(false);
+        let send = &send;
+        let attempt = |service: Service, cx: Context, within| async move {
             is_sent.store(true, Ordering::Relaxed);
-            let relay = Relay(Some(format!("{path}timeout_ms={within}&passed=true")));
-            let response = match send(service, cx, relay).await? {
-                Routed::Local(Progress::Done(done)) => return Ok(json!(done)),
-                Routed::Local(Progress::Pending(why)) => return Ok(json!(why)),
-                Routed::Relayed(response) => response,
-            };
-            let json = response.json();
-            let message =
-                json["message"].as_str().unwrap_or("the leader rejected the request").to_owned();
-            Err(match response.status.as_u16() {
-                200..300 => return Ok(json),
-                404 => NodeError::new(Kind::NotFound, "not_found", message),
-                409 => NodeError::conflict(message),
-                400 | 401 | 403 => NodeError::invalid(message),
-                _ => NodeError {
-                    may_commit: json["may_commit"].as_bool(),
-                    ..NodeError::unavailable(message)
-                },
-            })
+            let until = clock::instant() + Duration::from_millis(within);
+            loop {
+                // A very short last request would time out before it learns what the change waits for.
+                let left = clock::until(until);
+                let has_time = left > 2 * POLL_TIMEOUT;
+                let timeout = millis(if has_time { POLL_TIMEOUT } else { left }).max(1);
+                let continues = is_recorded.load(Ordering::Relaxed);
+                let recorded = if continues { "&recorded=true" } else { "" };
+                let relay =
+                    Relay(Some(format!("{path}timeout_ms={timeout}&passed=true{recorded}")));
+                let cx = cx.clone().with_timeout(Some(timeout));
+                let result = response_of(send(service.clone(), cx, relay, continues).await);
+                match result {
+                    Ok(json) if json["done"] == false && has_time => {
+                        is_recorded.fetch_or(json["recorded"] == true, Ordering::Relaxed);
+                    }
+                    // A slow commit may outlast one request.
+                    Err(why) if why.may_commit == Some(true) && has_time => {
+                        holdfast_env::sleep(RETRY_DELAY).await;
+                    }
+                    // A leader that runs 0.1.6 knows `recorded` only for a change of members.
+                    Err(why) if why.kind == Kind::Invalid && continues => {
+                        is_recorded.store(false, Ordering::Relaxed);
+                    }
+                    result => return result,
+                }
+            }
         };
         let error = match self.command(Some(action), attempt).await {
             Ok(json) if json["unknown_member"] == true => {
@@ -172,6 +193,29 @@ impl Node {
         };
         Err(error.idempotent())
     }
+}
+
+/// The body of this node's or the leader's response.
+fn response_of<T: Serialize, W: Serialize>(
+    result: Result<Routed<Progress<T, W>>, NodeError>,
+) -> Result<Value, NodeError> {
+    let response = match result? {
+        Routed::Local(Progress::Done(done)) => return Ok(json!(done)),
+        Routed::Local(Progress::Pending(why)) => return Ok(json!(why)),
+        Routed::Relayed(response) => response,
+    };
+    let json = response.json();
+    let message = json["message"].as_str().unwrap_or("the leader rejected the request").to_owned();
+    Err(match response.status.as_u16() {
+        200..300 => return Ok(json),
+        404 => NodeError::new(Kind::NotFound, "not_found", message),
+        409 => NodeError::conflict(message),
+        400 | 401 | 403 => NodeError::invalid(message),
+        _ => NodeError {
+            may_commit: json["may_commit"].as_bool(),
+            ..NodeError::unavailable(message)
+        },
+    })
 }
 
 /// The name of a node, as a part of a URL.

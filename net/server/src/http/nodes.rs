@@ -27,6 +27,9 @@ pub(super) struct DrainQuery {
     /// The node's disk is permanently lost. Other nodes take over without its records.
     #[serde(default)]
     lost: bool,
+    /// Continue a change that an earlier response has reported as `recorded`. If it was cancelled, do not start it again.
+    #[serde(default)]
+    recorded: bool,
     timeout_ms: Option<u64>,
     /// Set by a node that forwards the request to the leader.
     #[serde(default)]
@@ -62,7 +65,7 @@ pub(super) async fn drain(
 ) -> Result<Response, ApiError> {
     let (Path(name), Query(query)) = (path?, query?);
     let (cx, relay) = (cx.with_timeout(query.timeout_ms), relay(&uri, query.passed));
-    Ok(routed(service.drain(&cx, &relay, &name, query.lost).await?, progress))
+    Ok(routed(service.drain(&cx, &relay, &name, query.lost, query.recorded).await?, progress))
 }
 
 pub(super) async fn resume(

@@ -52,6 +52,9 @@ pub(super) struct MoveQuery {
     /// The owner's copy is lost. Continue with any kept copy, or else without records.
     #[serde(default)]
     lost: bool,
+    /// Continue a change that an earlier response has reported as `recorded`. If it was cancelled, do not start it again.
+    #[serde(default)]
+    recorded: bool,
     timeout_ms: Option<u64>,
     /// Set by a node that forwards the request to the leader.
     #[serde(default)]
@@ -121,7 +124,9 @@ pub(super) async fn change(
     let (partition, cx) = ((topic.as_str(), number(&text)?), cx.with_timeout(query.timeout_ms));
     let relay = relay(&uri, query.passed);
     Ok(routed(
-        service.move_partition(&cx, &relay, partition, &query.to, query.lost).await?,
+        service
+            .move_partition(&cx, &relay, partition, &query.to, query.lost, query.recorded)
+            .await?,
         progress,
     ))
 }

@@ -1,6 +1,6 @@
 //! Departures after a drain, and `holdfast cluster cancel`.
 
-use super::{POLL_TIMEOUT, is_called, until_done};
+use super::{POLL_TIMEOUT, RECORDED, is_called, until_done};
 use crate::cli::ask::{Ask, ask, expect_success};
 use crate::cli::data::done;
 use crate::cli::{ClientArgs, Failure, note};
@@ -33,11 +33,14 @@ pub(super) async fn drain(
     }
     let path = |within| format!("/v1/nodes/{}/drain?timeout_ms={within}", escape(name));
     let mut is_recorded = false;
+    let mut waiting = path(POLL_TIMEOUT.as_millis());
     // After a failure, the repeated request below reports or overcomes it.
-    if post(client, &path(START_TIMEOUT_MS))
-        .await
-        .is_ok_and(|answer| answer.status == StatusCode::ACCEPTED)
+    if let Ok(started) = post(client, &path(START_TIMEOUT_MS)).await
+        && started.status == StatusCode::ACCEPTED
     {
+        if started.json()["recorded"] == true {
+            waiting += RECORDED;
+        }
         let recorded =
             post(client, &format!("/v1/members/{}/leave-when-drained", escape(word))).await?;
         // The node has left already.
@@ -49,7 +52,7 @@ pub(super) async fn drain(
             ));
         }
     }
-    until_done(client, &path(POLL_TIMEOUT.as_millis())).await.map(|_| is_recorded)
+    until_done(client, &waiting).await.map(|_| is_recorded)
 }
 
 /// The warning for a member that would take quarantined copies with it. No drain moves those.

@@ -150,12 +150,14 @@ impl Command {
             }
             Self::Cancel(name) => Ok(json(&service.edit_goal(cx, &name, GoalEdit::Cancel).await?)),
             Self::Repair(choices) => progress(service.repair(cx, relay, &choices).await?),
-            Self::Drain { node, lost } => progress(service.drain(cx, relay, &node, lost).await?),
+            Self::Drain { node, lost } => {
+                progress(service.drain(cx, relay, &node, lost, false).await?)
+            }
             Self::Resume(node) => routed(service.resume(cx, relay, &node).await?, |it| json(&it)),
             Self::Rebalance => progress(service.rebalance(cx, relay).await?),
-            Self::Move { partition: (topic, number), to, lost } => {
-                progress(service.move_partition(cx, relay, (&topic, number), &to, lost).await?)
-            }
+            Self::Move { partition: (topic, number), to, lost } => progress(
+                service.move_partition(cx, relay, (&topic, number), &to, lost, false).await?,
+            ),
             Self::Abort((topic, number), of) => {
                 Ok(json(&service.abort_move(cx, (&topic, number), of).await?))
             }
