@@ -166,6 +166,9 @@ fn a_known_copy_waits_for_the_only_voter_that_knows_its_acknowledgements() {
     sleep(Duration::from_secs(60));
     assert_eq!(http(trio.port + 2, "PUT", "/v1/kv/other", b"v").0, 503);
     wait_not_ready(trio.port + 1, &["is a copy, and waits for n1 to"]);
+    let report = crate::common::stdout(&trio.run_at(1, &["health"]));
+    let step = report.lines().find(|line| line.starts_with("next step"));
+    assert!(step.is_some_and(|step| step.contains("is a copy, and waits for n1")), "{report}");
     trio.start(0, binary(), &[]);
     wait_not_ready(trio.port + 1, &["others remember more"]);
     serves_the_write(&trio);

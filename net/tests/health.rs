@@ -65,7 +65,7 @@ fn a_broken_streams_group_is_reported_while_the_metadata_group_is_healthy() {
         Some(stdout(&trio.run(&["status"]))).filter(|text| text.lines().any(why))
     });
     assert!(
-        text.contains("group 1000 (streams): unavailable") && text.contains("abandon"),
+        text.contains("group 1000 (streams): unavailable") && !text.contains("abandon"),
         "{text}"
     );
     // Scripts select rows of the member table by their second and third columns.

@@ -196,7 +196,9 @@ fn a_lost_partition_waits_for_consent_and_continues_from_an_older_copy() {
                 .contains("--without n3")
         );
         let undecided = run(&trio, "partition repair --without n3 --yes");
-        assert!(undecided.status.code() == Some(1) && stdout(&undecided).contains("(not found)"));
+        assert!(
+            undecided.status.code() == Some(1) && stdout(&undecided).contains("(on no member)")
+        );
         done(&run(&trio, &format!("{line} --timeout 30")));
         assert_eq!(records(&trio, 1, "orders"), b"a");
     }

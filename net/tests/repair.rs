@@ -1,7 +1,9 @@
 //! A repair uses a copy without a question only if the copies' histories prove that it is the right one.
 
 use crate::common::status::last_words;
-use crate::common::{Cluster, Testbed, binary, disk, done, eventually, sleep, stdout, text};
+use crate::common::{
+    Cluster, Testbed, binary, disk, done, eventually, fed, holdfast, sleep, stdout, text,
+};
 use crate::recovery::{copy_on, create_on, move_orders, next_step, records, restore, run};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -142,8 +144,16 @@ fn a_topic_with_the_longest_name_can_be_repaired() {
     trio.wipe(2);
     replace_n3(&mut trio);
     next_step(&trio, "find_disks");
-    done(&run(&trio, "partition repair --accept-loss --yes"));
+    last_words(&run(&trio, "partition repair --dry-run"), 1);
+    done(&run(&trio, "partition repair --accept-loss --dry-run"));
+    let data = trio.data(0);
+    done(&holdfast(&["partition", "repair", "--accept-loss", "--yes", "--data-dir", text(&data)]));
     next_step(&trio, "none");
+    eventually("the loss in the audit log", || {
+        let mut logs =
+            (0..3).filter_map(|node| disk::read(trio.data(node).join("audit.jsonl")).ok());
+        logs.any(|log| String::from_utf8_lossy(&log).contains("it starts empty")).then_some(())
+    });
 }
 
 #[test]
@@ -263,4 +273,46 @@ fn a_duplicate_of_the_served_copy_is_settled() {
     done(&run(&trio, "partition repair --use orders/0=n3 --yes"));
     assert_eq!(records(&trio, 2, "orders"), b"a");
     next_step(&trio, "archive");
+}
+
+#[test]
+fn a_member_without_a_log_is_not_trillions_of_entries_behind_after_a_restore() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.must(&["export", text(&image)]);
+    restore_all(&mut trio, &image);
+    next_step(&trio, "none");
+    trio.stop(2);
+    // A new leader knows nothing about the log of n3.
+    for name in ["n1", "n2"] {
+        eventually("the transfer", || {
+            run(&trio, &format!("cluster transfer {name}")).status.success().then_some(())
+        });
+    }
+    let behind = trio.json(&["cluster", "status", "--json"])["members"][2]["behind"].as_u64();
+    assert!(behind.is_some_and(|entries| (1..1000).contains(&entries)), "{behind:?}");
+}
+
+#[test]
+fn a_logged_in_operator_is_told_how_to_ask_a_node_that_waits_for_a_restore() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path().join("home");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let as_alice = |trio: &Cluster, words: &[&str]| {
+        let args = trio.args(words);
+        fed(&home, &Vec::from_iter(args.iter().map(String::as_str)), "not-a-secret-1\n")
+    };
+    done(&as_alice(&trio, &["user", "add", "alice", "--admin", "--data-dir", text(&trio.data(0))]));
+    done(&as_alice(&trio, &["login", "alice"]));
+    done(&as_alice(&trio, &["export", text(&image)]));
+    trio.stop_all();
+    (0..3).for_each(|node| drop(done(&restore(&trio, node, &[text(&image)]))));
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
+    sleep(Duration::from_secs(2));
+    let why = last_words(&as_alice(&trio, &["health", "--timeout", "2"]), 3);
+    assert!(why.contains("`holdfast health --data-dir DIR`"), "{why}");
 }

@@ -94,7 +94,9 @@ fn progress(replica: &ReplicaStatus, member: MemberId) -> Option<(Micros, u64)> 
         return Some((0, commit.0.saturating_sub(replica.durable.index.0)));
     }
     match replica.peers.iter().find(|peer| peer.member == member) {
-        Some(peer) => Some((peer.silent?, replica.commit.0.saturating_sub(peer.match_index.0))),
+        Some(peer) => {
+            Some((peer.silent?, replica.entries_between(peer.match_index, replica.commit)))
+        }
         None => replica
             .contact
             .filter(|it| it.leader == member)

@@ -70,7 +70,7 @@ fn replica_gauges(published: &Published, out: &mut Samples) {
     out.add("holdfast_election_timeout_seconds", &[], published.election_timeout_seconds());
     for peer in &status.peers {
         let name = status.membership.name_of(peer.member);
-        let lag = status.last.index.0.saturating_sub(peer.match_index.0);
+        let lag = status.entries_between(peer.match_index, status.last.index);
         out.add("holdfast_peer_lag_entries", &[("peer", &name)], lag);
     }
 }

@@ -99,7 +99,7 @@ pub mod internal {
     pub use crate::question::{Answer, Question};
     pub use crate::registry::{Pending, Registry, Unfit};
     pub use crate::runner::{RealLog, Stopped, is_in_primary_loop};
-    pub use crate::startup::{Running, Startup};
+    pub use crate::startup::{Running, Startup, wait_of_copy};
     pub use crate::transfer::TransferPlan;
     pub use crate::wording::FrontEnd;
 }

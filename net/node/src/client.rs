@@ -204,7 +204,7 @@ impl Client {
         let probe = self.probe(CONNECT_TIMEOUT).await?;
         let why = match probe.cluster() {
             Some(id) if id == ClusterId::default().to_string() => {
-                "it has no cluster yet".to_owned()
+                "it has no cluster yet; on its machine, `holdfast health --data-dir DIR` shows what it waits for".to_owned()
             }
             None if !probe.status.is_success() => format!("/livez returned {}", probe.status),
             cluster => return Ok(cluster),

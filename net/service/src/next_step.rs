@@ -98,7 +98,12 @@ fn facts_of(node: &Node, report: &ClusterReport) -> Facts {
     });
     let me = node.peers().me();
     let strangers = peers.values().filter(|peer| awaits_another_image(&peer.hello, &me));
+    // A directory that is a copy waits for its peers before its replica starts.
+    let is_starting = membership.names.is_empty() && me.membership.names.contains_key(&me.member);
+    let reason = node.published().not_ready().filter(|_| is_starting);
     Facts {
+        starting: reason.map(|why| (me.name.clone(), why)),
+        with_older_release: node.peers().with_older_release().into_iter().collect(),
         with_another_image: strangers.map(|peer| peer.hello.name.clone()).collect(),
         conditions: conditions.collect(),
         has_leader: report.leader.is_some(),

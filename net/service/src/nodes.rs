@@ -169,7 +169,7 @@ impl ClusterView {
             let remedy = if is_stopped { "bring it back" } else { RETURN_DISK };
             return Some(format!(
                 "{who}{name} does not answer, so no node can copy the records of its {stranded} {}: {remedy}, \
-                 and follow `holdfast health`. Only if the disk is permanently lost, --lost abandons the records",
+                 and follow `holdfast health`",
                 partitions(stranded)
             ));
         }
@@ -463,7 +463,11 @@ mod tests {
         let members = ["n1", "n3"].map(str::to_owned).into();
         let live = vec![n1.clone(), new.clone()];
         let mut cluster = ClusterView { ownership: ownership(rows.clone(), &[]), live, members };
-        assert!(cluster.left("n3").is_some_and(|why| why.contains("--lost")));
+        assert!(
+            cluster
+                .left("n3")
+                .is_some_and(|why| why.contains("an earlier disk") && !why.contains("--lost"))
+        );
         assert!(cluster.check("n3", true).is_ok());
         assert_eq!(cluster.lost("n3", true), [old.volume.to_string()].into());
         cluster.ownership = ownership(rows, &[("n3", &[&old])]);

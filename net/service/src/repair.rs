@@ -16,7 +16,7 @@ use holdfast_controller::Proposal;
 use holdfast_controller::moves::partition_ref;
 use holdfast_controller::ownership::Ownership;
 use holdfast_controller::records::Decision;
-use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source, age};
+use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source, Verdict, age};
 use holdfast_env as env;
 use holdfast_fsm::Answer;
 use holdfast_fsm::assign::Reassign;
@@ -172,8 +172,9 @@ impl Service {
             Source::Copy(copy) => Some(copy),
             Source::EmptyOn(_) | Source::Empty => None,
         };
-        let audit =
-            self.audit(cx, [format!("repair {} on {}", row.stamp.name, target.node).into()]);
+        let action =
+            format!("repair {} on {}{}", row.stamp.name, target.node, accepted_loss(finding, from));
+        let audit = self.audit(cx, [action.into()]);
         let decided = decide(&self.node, view, &row.stamp.name, from, &finding.judgement).await;
         // A decision names placements, so the served copy needs a new one to differ from a duplicate.
         let is_duplicated =
@@ -188,6 +189,20 @@ impl Service {
         let result = store::propose_in(&self.node, pass, &proposal, None).await;
         audit.finish_command(&result);
         Ok(move_number(result?.1).err().map(|why| why.message))
+    }
+}
+
+/// What the operator gives up by continuing from this copy, as a suffix for the audit log.
+fn accepted_loss(finding: &Finding, from: Option<&PartitionCopy>) -> &'static str {
+    match finding.verdict() {
+        Verdict::Adopt if from == finding.best_copy() => "",
+        _ if !from.is_some_and(PartitionCopy::has_records) => {
+            ", accepting the loss of its records: it starts empty"
+        }
+        Verdict::Lost => ", accepting the loss of any newer records",
+        Verdict::Adopt | Verdict::Conflict => {
+            ", accepting the loss of any records that only other copies have"
+        }
     }
 }
 

@@ -41,10 +41,10 @@ impl OwnerArgs {
     }
 }
 
-/// The flag of the commands that diagnose a cluster without a quorum, where nobody can log in.
+/// The flag of the commands that diagnose a cluster in which nobody can log in, and of those that `health` advises.
 #[derive(Args)]
 pub(super) struct LocalArgs {
-    /// Ask the running local node that has this data directory. That needs no login and no quorum
+    /// Ask the running local node that has this data directory. That needs no login
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoints", "token_file"])]
     pub(super) data_dir: Option<PathBuf>,
 }

@@ -10,6 +10,7 @@ mod txn;
 mod values;
 
 use super::ask::{Ask, ask, ask_if, expect_success};
+use super::credentials::LocalArgs;
 use super::listing::{Layout, Listing};
 use super::show::table;
 use super::watch::watch;
@@ -88,6 +89,8 @@ pub(super) enum TopicCommand {
         /// Delete only this incarnation, as shown by `describe` and `create --json`
         #[arg(long)]
         incarnation: Option<u64>,
+        #[command(flatten)]
+        local: LocalArgs,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -329,7 +332,7 @@ pub(super) async fn topic(command: TopicCommand) -> Result<(), Failure> {
             let text = [TOPICS.table_of(&topic), alter::said(&topic), owners_table(&topic)];
             done(&client, &answer, &text.concat());
         }
-        TopicCommand::Delete { name, incarnation, client } => {
+        TopicCommand::Delete { name, incarnation, client, .. } => {
             let path = format!("/v1/topics/{}", escape(&name));
             let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
             let tag = incarnation.map(|number| HeaderValue::try_from(format!("\"{number}\"")));

@@ -13,6 +13,7 @@ use holdfast_fsm::Plan;
 use holdfast_fsm::StoreOptions;
 use holdfast_fsm::explain::{Configured, End, Explained, Stage};
 use holdfast_fsm::startup::decision::StoreFacts;
+use holdfast_host::internal::wait_of_copy;
 use holdfast_log::inspect::Report;
 use holdfast_log::overlay::{Change, Changed};
 use holdfast_log::{IdentityState, RealDisk};
@@ -155,6 +156,7 @@ fn as_json(dir: &Path, live: bool, explained: &Explained) -> Value {
         "end": end,
         "refused_by": by,
         "why": why,
+        "waits_as_copy": waits_as_copy(dir, explained),
         "plan": plan,
         "replica": replica,
         "store": explained.store.as_ref().map(store_json),
@@ -162,6 +164,12 @@ fn as_json(dir: &Path, live: bool, explained: &Explained) -> Value {
         "log_fault": explained.log.as_ref().err().map(ToString::to_string),
         "changes": explained.changes.iter().map(change_json).collect::<Vec<_>>(),
     })
+}
+
+/// What the member would wait for before it runs, if its directory is a copy.
+fn waits_as_copy(dir: &Path, explained: &Explained) -> Option<String> {
+    let End::Runs { recovered, status, .. } = &explained.end else { return None };
+    wait_of_copy(dir, status.member, recovered)
 }
 
 /// The number of the start. A fenced member writes nothing, so its stored number is one lower.
@@ -298,6 +306,7 @@ fn as_text(dir: &Path, live: bool, explained: &Explained) -> String {
                 .to_owned(),
         ),
         End::Runs { plan, recovered, status } => {
+            lines.extend(waits_as_copy(dir, explained).map(|why| format!("a start would first WAIT: {why}\n")));
             lines.push(format!("start {} would run:", boot(plan, recovered)));
             lines.extend(member_text(plan, status).iter().map(|line| format!("- {line}")));
         }

@@ -321,9 +321,23 @@ impl Command {
 
     /// The data directory whose node and secret a client command uses, if any.
     fn local_node(&self, client: &ClientArgs) -> Option<PathBuf> {
-        use cluster::ClusterCommand::{Close, Open};
+        use cluster::ClusterCommand::{Cancel, Close, Forget, Join, Open, Promote, Replace};
         let given = match self {
-            Self::Status { local, .. } | Self::Health { local, .. } => local.data_dir.clone(),
+            Self::Status { local, .. }
+            | Self::Health { local, .. }
+            | Self::Cluster(
+                Join { local, .. }
+                | Promote { local, .. }
+                | Forget { local, .. }
+                | Replace { local, .. }
+                | Cancel { local, .. },
+            )
+            | Self::Partition(partition::PartitionCommand::Repair(repair::RepairArgs {
+                local,
+                ..
+            }))
+            | Self::Topic(data::TopicCommand::Delete { local, .. })
+            | Self::Stream(stream::StreamCommand::Abandon { local, .. }) => local.data_dir.clone(),
             Self::Export(args) if args.data_dir.is_some() => {
                 return args.data_dir.clone().filter(|_| args.local);
             }

@@ -2,6 +2,7 @@
 
 use super::ask::{Ask, ask, expect_success};
 use super::cluster::{POLL_TIMEOUT, repeat};
+use super::credentials::LocalArgs;
 use super::data::shown;
 use super::node::{PlanArgs, is_agreed, text};
 use super::partition::Named;
@@ -29,6 +30,8 @@ pub(super) struct RepairArgs {
     /// With --use, it applies only to those partitions
     #[arg(long)]
     accept_loss: bool,
+    #[command(flatten)]
+    pub(super) local: LocalArgs,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -78,9 +81,11 @@ pub(super) async fn run(args: RepairArgs) -> Result<(), Failure> {
     } else if !(has_work && args.plan.dry_run) {
         super::health::print_step(&plan["next_step"]);
     }
-    let is_repaired = rows(&plan, "partitions").chain(rows(&plan, "topics")).next().is_none()
+    // A dry run lists the repairs that it would have made.
+    let is_decided = |row: &Value| args.plan.dry_run && row["repairs"] == true;
+    let is_repaired = rows(&plan, "partitions").chain(rows(&plan, "topics")).all(is_decided)
         && plan["namesakes"].as_object().is_none_or(serde_json::Map::is_empty);
-    match is_repaired || args.plan.dry_run {
+    match is_repaired {
         true => Ok(()),
         false => Err(Failure::check("some partitions still need a decision")),
     }
@@ -143,7 +148,7 @@ fn has_work(plan: &Value, args: &RepairArgs) -> bool {
 fn render(plan: &Value) -> String {
     let mut lines = vec![["PARTITION", "OWNER", "COPIES", "ACTION"].map(str::to_owned).to_vec()];
     for row in rows(plan, "partitions") {
-        let absent = rows(row, "absent").map(|placed| format!("?@{placed} (not found)"));
+        let absent = rows(row, "absent").map(|placed| format!("placement {placed} (on no member)"));
         let copies = Vec::from_iter(rows(row, "copies").map(describe_copy).chain(absent));
         let copies = if copies.is_empty() { "none".to_owned() } else { copies.join(", ") };
         lines.push(vec![text(&row["partition"]), text(&row["owner"]), copies, action(row)]);

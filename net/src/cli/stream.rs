@@ -3,6 +3,7 @@
 mod events;
 
 use super::ask::{Ask, ask, expect_success};
+use super::credentials::LocalArgs;
 use super::data::{Kept, PrefixArgs, ReadArgs, done, kept, time};
 use super::listing::{Layout, Listing};
 use super::node::{confirm, is_interactive};
@@ -116,6 +117,8 @@ pub(super) enum StreamCommand {
         /// Do not ask for confirmation at a terminal
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        local: LocalArgs,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -249,7 +252,7 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
             let answer = of.ask(Method::DELETE, &path, "", &Value::Null).await?;
             (of.client, answer, format!("removed consumer {consumer}"))
         }
-        StreamCommand::Abandon { group, yes, client } => {
+        StreamCommand::Abandon { group, yes, client, .. } => {
             if !yes && is_interactive(&client) {
                 confirm("this discards all streams with their events, and cannot be undone")?;
             }

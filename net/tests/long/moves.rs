@@ -183,7 +183,7 @@ fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
     });
     let waits = dev.run(&["node", "drain", "n3", "--yes", "--timeout", "2"]);
     assert_eq!(waits.status.code(), Some(3));
-    assert!(stderr(&waits).contains("--lost"), "{}", stderr(&waits));
+    assert!(stderr(&waits).contains("follow `holdfast health`"), "{}", stderr(&waits));
     assert_eq!(owned(&dev, "orders"), [2, 2, 2]);
     dev.must(&["node", "drain", "n3", "--lost", "--yes", "--timeout", "40"]);
     assert_eq!(owned(&dev, "orders"), [3, 3, 0]);

@@ -264,3 +264,19 @@ fn the_startup_plan_reports_why_a_start_would_fail() {
     assert!(code == Some(0) && told["end"] == "waits", "{told}");
     assert!(contents(empty.path()).is_empty(), "nothing was made");
 }
+
+#[test]
+fn the_startup_plan_of_a_copied_directory_says_that_it_waits() {
+    let (dir, dev) = Dev::temporary(3, &[]);
+    put_keys(dev.http, 1, b"v");
+    let original = dir.path().join("n1");
+    crate::common::eventually("the peers file", || original.join("peers").exists().then_some(()));
+    killed(&dev);
+    let copy = dir.path().join("copy");
+    let copied = std::process::Command::new("cp").arg("-a").args([&original, &copy]).status();
+    assert!(copied.expect("cp runs").success());
+    assert_eq!(explain(&original, &[]).1["waits_as_copy"], Value::Null);
+    let (_, told) = explain(&copy, &[]);
+    let why = told["waits_as_copy"].as_str();
+    assert!(why.is_some_and(|why| why.contains("is a copy, and waits for n2, n3")), "{told}");
+}

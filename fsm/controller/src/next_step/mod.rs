@@ -58,6 +58,10 @@ pub struct Facts {
     pub waiting: BTreeMap<MemberId, String>,
     /// The connected nodes that were restored from another image than this cluster.
     pub with_another_image: BTreeSet<String>,
+    /// The nodes that run a release with which this one cannot connect.
+    pub with_older_release: BTreeSet<String>,
+    /// This node's name and why it waits, if it is a member whose replica has not started.
+    pub starting: Option<(String, String)>,
     /// The membership changes that the leader is finishing.
     pub goals: Vec<MemberGoal>,
     /// The alarms of all nodes.
@@ -83,6 +87,8 @@ pub enum NextStep {
     StartForQuorum(Vec<String>),
     /// Start the node that this goal adds.
     StartNewcomer(MemberGoal),
+    /// Bring these running members and the others to releases that work together.
+    Upgrade(Vec<String>),
     /// Restore either these nodes or the members again, because their images differ.
     RestoreAgain(Vec<String>),
     /// Continue with one member, because these have lost their state.
@@ -162,11 +168,16 @@ pub fn next_step(facts: &Facts) -> NextStep {
 /// Returns every step that applies, in the order in which to take them.
 #[must_use]
 pub fn next_steps(facts: &Facts) -> Vec<NextStep> {
-    use AlarmKind::{Corrupt, DiskFull, MissingLink, Other, Rival, ShortTimers};
+    use AlarmKind::{Corrupt, DiskFull, LowSpace, MissingLink, Other, Rival, ShortTimers};
+    if let Some((node, why)) = facts.starting.clone() {
+        return vec![NextStep::Inspect { node, why }];
+    }
     if facts.membership.names.is_empty() {
         return vec![NextStep::AskMember];
     }
     let mut steps = facts.for_alarms(Rival..=Rival);
+    let older = Vec::from_iter(facts.with_older_release.iter().cloned());
+    steps.extend((!older.is_empty()).then_some(NextStep::Upgrade(older)));
     steps.extend(facts.for_quorum());
     steps.extend(facts.for_alarms(DiskFull..=DiskFull));
     // If this cluster has the wrong image, it must not be grown or repaired.
@@ -183,13 +194,18 @@ pub fn next_steps(facts: &Facts) -> Vec<NextStep> {
             "no leader is elected yet; if that lasts, check the connections between the members";
         steps.push(NextStep::Wait(why.to_owned()));
     }
-    steps.extend(facts.for_alarms(Corrupt..=MissingLink));
+    steps.extend(facts.for_alarms(Corrupt..=LowSpace));
+    steps.extend(facts.for_alarms(MissingLink..=MissingLink));
     if is_led {
         steps.extend(facts.for_unhealthy_members());
         steps.extend(facts.for_groups());
         steps.extend(facts.for_learners_with_records());
         steps.extend(facts.for_plan());
     }
+    // The quota may cost data, so it comes after the repairs that work without growth. A revival creates a topic.
+    let revival = steps.iter().position(|step| matches!(step, NextStep::Revive(_)));
+    let later = steps.split_off(revival.unwrap_or(steps.len()));
+    steps.extend(facts.for_quota().into_iter().chain(later));
     // The leader or the nodes have yet to notice that no step is left.
     if steps.is_empty() {
         steps.extend(facts.goals.first().map(wait_for));
@@ -211,6 +227,16 @@ impl Facts {
         BTreeSet::from_iter(alarms).into_iter().cloned().map(NextStep::Resolve).collect()
     }
 
+    /// Every node reports the quota of the cluster, so each remedy is listed once.
+    fn for_quota(&self) -> Vec<NextStep> {
+        let mut remedies = BTreeSet::new();
+        let mut steps = self.for_alarms(AlarmKind::Quota..=AlarmKind::Quota);
+        steps.retain(
+            |step| matches!(step, NextStep::Resolve(alarm) if remedies.insert(alarm.text.clone())),
+        );
+        steps
+    }
+
     fn is(&self, id: MemberId, condition: &Condition) -> bool {
         self.conditions.get(&id).unwrap_or(&Condition::Down) == condition
     }
@@ -229,7 +255,11 @@ impl Facts {
     }
 
     fn is_stopped(&self, id: MemberId) -> bool {
-        self.is(id, &Condition::Down) && !self.has_successor(id)
+        self.is(id, &Condition::Down) && !self.has_successor(id) && !self.is_too_old(id)
+    }
+
+    fn is_too_old(&self, id: MemberId) -> bool {
+        self.with_older_release.contains(&self.membership.name_of(id))
     }
 
     fn is_being_removed(&self, id: MemberId) -> bool {
@@ -249,7 +279,7 @@ impl Facts {
     }
 
     fn has_quorum(&self) -> bool {
-        self.has_quorum_without(|id| self.is_lost(id) || self.is_stopped(id))
+        self.has_quorum_without(|id| self.is_lost(id) || self.is_stopped(id) || self.is_too_old(id))
     }
 
     fn for_quorum(&self) -> Option<NextStep> {
@@ -258,10 +288,12 @@ impl Facts {
             return (!stopped.is_empty()).then_some(NextStep::Start(stopped));
         }
         let stopped = self.names(|id| self.is_stopped(id) && self.membership.is_voter(id));
-        Some(match stopped.is_empty() {
-            true => NextStep::Recover(self.names(|id| self.is_lost(id))),
-            false => NextStep::StartForQuorum(stopped),
-        })
+        match stopped.is_empty() {
+            // An upgrade may restore the quorum.
+            true if !self.with_older_release.is_empty() => None,
+            true => Some(NextStep::Recover(self.names(|id| self.is_lost(id)))),
+            false => Some(NextStep::StartForQuorum(stopped)),
+        }
     }
 
     fn for_lost_members(&self) -> Vec<NextStep> {
@@ -323,7 +355,8 @@ impl Facts {
 
     /// A stopped member may restore the quorum of a group, so it is started first.
     fn for_groups(&self) -> Vec<NextStep> {
-        if !self.names(|id| self.is_stopped(id) && !self.is_being_removed(id)).is_empty() {
+        let may_return = |id| self.is_stopped(id) || self.is_too_old(id);
+        if !self.names(|id| may_return(id) && !self.is_being_removed(id)).is_empty() {
             return Vec::new();
         }
         self.groups_without_quorum.iter().cloned().map(NextStep::RecoverGroup).collect()

@@ -24,7 +24,7 @@ impl NextStep {
             Self::Recover(_) => "recover",
             Self::RecoverGroup(_) => "recover_group",
             Self::Inspect { .. } => "inspect",
-            Self::StartOrUpgrade { .. } => "start_or_upgrade",
+            Self::StartOrUpgrade { .. } | Self::Upgrade(_) => "start_or_upgrade",
             Self::SetAside(_) => "set_aside",
             Self::Replace(_) | Self::ReplaceWith { .. } => "replace",
             Self::Forget(_) => "forget",
@@ -82,6 +82,11 @@ impl fmt::Display for NextStep {
                 "Start {}, which the leader is waiting to add. To continue without it, run {}.",
                 goal.request().newcomer().unwrap_or(&goal.name),
                 cluster("cancel", &goal.name)
+            ),
+            Self::Upgrade(names) => format!(
+                "The release on {} is too old to connect to this node. Either stop all members and start them with this \
+                 node's release, or return this node to its earlier release and follow upgrade.md of the manual.",
+                names.join(", ")
             ),
             Self::RestoreAgain(names) => restore_again(names),
             Self::Recover(names) => recover(names),

@@ -125,3 +125,26 @@ fn a_name_that_starts_with_a_hyphen_is_not_advised_as_a_flag() {
         assert!(step.to_string().contains(command), "{step}");
     }
 }
+
+#[test]
+fn the_quota_is_named_once_and_after_the_repairs_that_need_no_growth() {
+    let mut facts = facts(&[State::Healthy; 3]);
+    for node in ["n1", "n2", "n3"] {
+        facts.alarms.push(Alarm { kind: AlarmKind::Quota, node: node.into(), text: "full".into() });
+    }
+    facts.plan.unsettled.insert("moved".into());
+    facts.plan.revivals.insert("orders".into(), Revival::default());
+    assert_eq!(actions(&next_steps(&facts)), ["wait", "resolve_alarm", "revive"]);
+}
+
+#[test]
+fn a_member_with_an_older_release_is_neither_started_nor_given_up() {
+    use State::{Healthy, Stopped};
+    for (states, older) in
+        [([Healthy, Healthy, Stopped], &["n3"][..]), ([Healthy, Stopped, Stopped], &["n2", "n3"])]
+    {
+        let names = Vec::from_iter(older.iter().map(ToString::to_string));
+        let facts = Facts { with_older_release: names.iter().cloned().collect(), ..facts(&states) };
+        assert_eq!(next_steps(&facts), [NextStep::Upgrade(names)]);
+    }
+}

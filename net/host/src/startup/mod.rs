@@ -10,6 +10,8 @@ mod bootstrap;
 mod remembered;
 mod rollback;
 
+pub use rollback::wait_of_copy;
+
 use crate::copies::CopiedGroups;
 use crate::critical::spawn_critical;
 use crate::error::HostError;

@@ -1,6 +1,6 @@
 //! Runs the [rollback check](holdfast_consensus::duty::rollback) of group 0 before its replica starts.
 
-use super::{Directory, Event, Startup};
+use super::{Directory, Event, Startup, remembered};
 use crate::clock;
 use crate::copies::waiting_reason;
 use crate::handle::state::Phase;
@@ -8,7 +8,19 @@ use crate::host_core::rollback_reason;
 use crate::log_limiter::LogLimiter;
 use crate::peer::reach;
 use holdfast_consensus::duty::rollback::{RollbackCheck, Wait};
+use holdfast_consensus::{MemberId, Micros, Recovered};
+use std::path::Path;
 use std::time::Duration;
+
+/// What a start on this directory would wait for without a time limit, because it is a copy.
+#[must_use]
+pub fn wait_of_copy(dir: &Path, member: MemberId, recovered: &Recovered) -> Option<String> {
+    let check = RollbackCheck::start(0, member, recovered, 0, remembered::read(dir).is_copy)?;
+    match check.wait(Micros::MAX)? {
+        Wait::Voters(names) => Some(waiting_reason(&names)),
+        Wait::AtMost(_) => None,
+    }
+}
 
 impl Startup {
     /// Waits for the other voters' hellos, and fences the member if their records show state that

@@ -66,11 +66,9 @@ impl Registry for StoreRegistry {
                 node.config().name
             ))
         };
-        format!(
-            "{}. If the group has permanently lost its quorum, `holdfast stream abandon --group {group}` discards all \
-             streams",
-            why.or_else(not_running).unwrap_or_else(|| "the node has stopped".to_owned())
-        )
+        let why = why.or_else(not_running).unwrap_or_else(|| "the node has stopped".to_owned());
+        // This is printed as progress during any election, so only the health may name a drastic remedy.
+        format!("{why}. If that lasts, follow `holdfast health`")
     }
 
     fn used_type(&self) -> Result<u16, String> {

@@ -2,7 +2,6 @@
 
 use super::Node;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
-use holdfast_controller::command_line::arguments;
 use holdfast_fsm::{DiskUsage, View};
 use std::sync::Arc;
 
@@ -55,21 +54,9 @@ impl Node {
     /// An alarm for each node with partitions on an unreachable disk. Such a node cannot report them itself.
     /// The same survey finds an invalid record of goals.
     pub async fn stranded_alarms(self: &Arc<Self>) -> Vec<Alarm> {
-        let members = self.peers().me().membership.names;
-        let peers = self.peers().known_peers();
-        let connected = peers.values().filter(|peer| peer.connections > 0);
-        let present =
-            Vec::from_iter(connected.map(|peer| &peer.hello.name).chain(members.values()));
+        // The remedy depends on the other members, so it is left to the next step.
         let describe = |(node, count): (String, u64)| {
-            let mut text =
-                format!("partitions stranded on a disk that no running member has: {count}");
-            if !present.contains(&&node) {
-                text += &format!(
-                    ". {SEE_REPAIR}. Only if the disk is permanently lost, `holdfast node drain {}` continues \
-                     from the best of them, or else without records",
-                    arguments(&node, "--lost")
-                );
-            }
+            let text = format!("partitions stranded on a disk that no running member has: {count}");
             Alarm { kind: AlarmKind::Stranded, node, text }
         };
         let other = |text| Alarm { kind: AlarmKind::Other, node: self.config.name.clone(), text };

@@ -6,8 +6,6 @@ use holdfast_host::Published;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The manual advises an election timeout of this many round trips or log writes.
-const ADVISED_FACTOR: u64 = 10;
 /// A group's log writes no longer describe the disk once another group has written this much later.
 const OUTDATED_AFTER: Micros = 5_000_000;
 
@@ -18,17 +16,19 @@ impl Node {
         let groups = Vec::from_iter(others.chain([self.published()]));
         let disk = slow_disk(&groups);
         let links = slow_links(&groups);
-        let slowest_ms = disk.into_iter().chain(links.values().copied()).max()? / 1000;
+        if disk.is_none() && links.is_empty() {
+            return None;
+        }
         let disk = disk.map(|took| format!("its log writes take at least {} ms", took / 1000));
         let links = links.iter().map(|(name, took)| {
             format!("its round trips to {name} take at least {} ms", took / 1000)
         });
         let causes = Vec::from_iter(disk.into_iter().chain(links)).join(", and ");
+        // Each node measures other times, but all need the same setting. So no alarm names a value of its own.
         Some(format!(
             "{causes}, which exceeds election_min_ms ({}), so an election may need several attempts. Repair what is \
-             slow, or raise election_min_ms to {} on all members",
-            self.config.timing.election_min_ms,
-            ADVISED_FACTOR * slowest_ms
+             slow, or raise election_min_ms on all members to ten times the longest time in these alarms",
+            self.config.timing.election_min_ms
         ))
     }
 }

@@ -27,8 +27,7 @@ async fn complete_census(
     let census = census::take(node, partition).await?;
     match census.silent.iter().find(|(name, _)| !is_lost(name)) {
         Some((name, why)) => Err(Error::unavailable(format!(
-            "{name} may have a copy, but has not listed its partitions ({why}). Follow `holdfast health`. If it is \
-             lost too, use `holdfast partition repair --without {lost},{name}`"
+            "{name} may have a copy, but has not listed its partitions ({why}). Follow `holdfast health`"
         ))),
         None => Ok(census),
     }

@@ -146,6 +146,7 @@ impl<'a> Advised<'a> {
             NextStep::StartNewcomer(goal) if self.machine(&goal.name).is_enabled.get() => return,
             NextStep::StartNewcomer(goal) => Command::Cancel(goal.name),
             NextStep::Recover(_)
+            | NextStep::Upgrade(_)
             | NextStep::RestoreAgain(_)
             | NextStep::SetAside(_)
             | NextStep::ReplaceWith { .. }
