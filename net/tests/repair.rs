@@ -193,6 +193,31 @@ fn the_target_of_an_unfinished_move_is_not_adopted() {
 }
 
 #[test]
+fn a_partition_that_is_placed_anew_after_a_restore_does_not_hide_a_copy_that_had_begun_to_move() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    create_on(&trio, 2, "orders");
+    trio.must(&["export", text(&image)]);
+    done(&run(&trio, "topic alter orders --partitions 2"));
+    eventually("the move", || {
+        run(&trio, "partition move orders/1 --to n3").status.success().then_some(())
+    });
+    let directory = eventually("the directory", || {
+        let (_, listing) =
+            trio.call(2, "GET", "/v1/partitions?topic=orders&here=true", &Value::Null);
+        Some(trio.data(2).join(listing["partitions"][1]["here"]["dir"].as_str()?))
+    });
+    disk::write(directory.join("records"), "abc").unwrap();
+    last_words(&run(&trio, "partition move orders/1 --to n2 --timeout 3"), 3);
+    restore_all(&mut trio, &image);
+    next_step(&trio, "revive");
+    done(&run(&trio, "topic alter orders --partitions 2"));
+    assert!(next_step(&trio, "choose_copy").contains("orders/1=n3"));
+}
+
+#[test]
 fn a_topic_that_was_created_again_is_not_archived() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

@@ -64,6 +64,7 @@ impl<'a> Planner<'a> {
             epoch: self.epoch,
             placed: age(&row.stamp),
             forced_at: row.forced_at,
+            began_empty: row.length == 0,
             served: None,
             settled: &self.decision(&row.stamp.name).settled,
         };
@@ -191,6 +192,7 @@ impl<'a> Planner<'a> {
                 epoch: self.epoch,
                 placed: Age::default(),
                 forced_at: None,
+                began_empty: false,
                 served: None,
                 settled,
             };

@@ -38,6 +38,8 @@ pub(super) struct Basis<'a> {
     pub(super) placed: Age,
     /// The last forced move.
     pub(super) forced_at: Option<u64>,
+    /// True if its placement began without records.
+    pub(super) began_empty: bool,
     /// The copy that its owner uses.
     pub(super) served: Option<&'a PartitionCopy>,
     /// The placements that a repair has listed, and continued without.
@@ -70,7 +72,8 @@ impl Basis<'_> {
             .max_by_key(|copy| (copy.placed, Some(*copy) == self.served));
         let is_last = newest.is_some_and(|newest| self.is_last(newest, &evidence, copies));
         let is_unaccounted = |copy: &&PartitionCopy| {
-            copy.has_records() && !newest.is_some_and(|it| it == *copy || contains(it, copy))
+            let is_in = |newest| self.may_descend_from(newest, copy) && contains(newest, copy);
+            copy.has_records() && !newest.is_some_and(|it| it == *copy || is_in(it))
         };
         let mut others = evidence.iter().copied().filter(is_unaccounted);
         let verdict = match is_last {
@@ -115,6 +118,17 @@ impl Basis<'_> {
         copy.placed != self.placed && (is_of_ordinary_move || self.settled.contains(&copy.number()))
     }
 
+    /// False if an opened copy may have begun anew after a restore, without the records of an earlier copy.
+    ///
+    /// A backup can have a topic without the placement of a partition. The restored cluster then places that partition
+    /// empty, and no forced move marks the break. The start of a move in the lost history proves nothing about that copy.
+    fn may_descend_from(&self, opened: &PartitionCopy, other: &PartitionCopy) -> bool {
+        let last_used_in = other.history.map_or(other.placed.epoch, |history| history.epoch);
+        let began_empty = self.began_empty && opened.placed == self.placed;
+        last_used_in >= opened.placed.epoch
+            || (other.has_moved || other.is_discarded) && !began_empty
+    }
+
     /// True if no later placement has accepted records, and no forced move has dropped any.
     fn is_last(
         &self,
@@ -129,10 +143,18 @@ impl Basis<'_> {
         let has_stayed = Some(newest) == self.served
             || !newest.has_moved && (is_tracked || newest.successor().is_none_or(was_never_opened));
         let is_of_later_source = |copy: &&PartitionCopy| copy.source() > Some(newest.number());
+        // An empty copy of another line raises no conflict, but it can name a copy that had records.
+        let names_absent_copy = |copy: &&PartitionCopy| {
+            let is_absent = |number| copies.iter().all(|it| it.number() != number);
+            !copy.has_records()
+                && !self.may_descend_from(newest, copy)
+                && copy.source().or(copy.successor()).is_some_and(is_absent)
+        };
         has_stayed
             && newest.placed >= self.placed
             && newest.history.is_some_and(|it| it.forced_at == self.forced_at)
             && !evidence.iter().any(is_of_later_source)
+            && !evidence.iter().any(names_absent_copy)
     }
 
     fn may_be_last(&self, copy: &PartitionCopy) -> bool {

@@ -55,12 +55,22 @@ pub(super) enum Step {
     Repair,
 }
 
+/// What the first backup has.
+#[derive(Copy, Clone, PartialEq, Eq)]
+enum Saved {
+    Nothing,
+    Topic,
+    Placement,
+}
+
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash)]
 struct Row {
     topic: (u64, u64),
     placed: (u64, u64),
     node: u64,
     forced_at: Option<u64>,
+    /// The number of records with which the placement began.
+    length: u32,
     target: Option<((u64, u64), u64)>,
 }
 
@@ -82,6 +92,8 @@ struct Directory {
 struct Metadata {
     /// `None` in a backup from before the topic.
     row: Option<Row>,
+    /// The topic of a backup from before its partition was placed.
+    unplaced: Option<(u64, u64)>,
     from: Option<u64>,
     settled: Vec<u64>,
     /// The state epoch of the cluster that has this metadata.
@@ -147,9 +159,15 @@ fn stamp(kind: ResourceKind, name: &str, (epoch, incarnation): (u64, u64)) -> St
 }
 
 impl World {
-    /// A new topic on n1, with a backup from before or after it, under this release or an earlier one.
+    /// A new topic on n1, with a backup from any stage of its creation, under this release or an earlier one.
     pub(super) fn origins() -> impl Iterator<Item = Self> {
-        [(true, true), (true, false), (false, true)].into_iter().map(|(has_histories, is_saved)| {
+        let cases = [
+            (true, Saved::Placement),
+            (true, Saved::Topic),
+            (true, Saved::Nothing),
+            (false, Saved::Placement),
+        ];
+        cases.into_iter().map(|(has_histories, saved)| {
             let mut world = Self {
                 epoch: 0,
                 index: 0,
@@ -162,12 +180,14 @@ impl World {
                 absent: Vec::new(),
                 can_count: true,
                 has_histories,
-                is_simple: has_histories && is_saved,
+                is_simple: has_histories && saved == Saved::Placement,
             };
             world.create_topic(1);
             world.produce();
-            if is_saved {
-                world.backup = world.now.clone();
+            match saved {
+                Saved::Nothing => {}
+                Saved::Topic => world.backup.unplaced = Some(world.row().topic),
+                Saved::Placement => world.backup = world.now.clone(),
             }
             world
         })
@@ -340,8 +360,12 @@ impl World {
 
     fn create_topic(&mut self, node: u64) {
         let topic = self.next_age();
+        self.place(topic, node);
+    }
+
+    fn place(&mut self, topic: (u64, u64), node: u64) {
         let placed = self.next_age();
-        self.now.row = Some(Row { topic, placed, node, forced_at: None, target: None });
+        self.now.row = Some(Row { topic, placed, node, forced_at: None, length: 0, target: None });
         self.create_directory(placed, node);
     }
 
@@ -387,7 +411,9 @@ impl World {
     fn complete(&mut self, closes: bool) {
         let source = self.served().expect("the owner has its copy");
         let Some(target) = self.fill_target(source) else { return };
+        let length = self.records(target).count_ones();
         let row = self.row();
+        row.length = length;
         (row.placed, row.node) = row.target.take().expect("it is moving");
         self.record(target, true);
         self.directories[source].is_closed |= closes;
@@ -434,6 +460,13 @@ impl World {
         self.has_histories = true;
         self.source = self.backup.epoch;
         self.now = Metadata { epoch: self.epoch, ..self.backup.clone() };
+        if let Some(topic) = self.now.unplaced.take() {
+            // A node with an earlier copy would continue from it, so the worst owner is one without.
+            let is_free = |node: &u64| self.directories.iter().all(|it| it.node != *node);
+            let mut reporting = (1..=NODES).filter(|node| !self.absent.contains(node));
+            let node = reporting.rfind(is_free).unwrap_or(NODES);
+            return self.place(topic, node);
+        }
         let Some(row) = self.now.row else { return };
         for (placed, node) in [(row.placed, row.node)].into_iter().chain(row.target) {
             let Some(at) = self.position(placed, node).filter(|at| self.is_usable(*at)) else {
@@ -487,7 +520,7 @@ impl World {
         }
         let placed = self.next_age();
         let row = self.row();
-        *row = Row { placed, node, forced_at: Some(placed.1), target: None, ..*row };
+        *row = Row { placed, node, forced_at: Some(placed.1), length: 0, target: None, ..*row };
         self.create_directory(placed, node);
         if let Some(at) = at {
             let old = self.directories.remove(at);
@@ -552,7 +585,7 @@ impl World {
             target: row
                 .target
                 .map(|(at, node)| Target { stamp: placement(at), owner: owner(node) }),
-            length: 0,
+            length: row.length.into(),
             forced_at: row.forced_at,
         })
     }
