@@ -6,7 +6,8 @@
 //! either order. Clients call only the members of the fastest majority.
 //!
 //! Once the faults have ended and the cluster has converged, the phase runs again without any
-//! fault. The leader dies a few seconds later, and the bound then allows for no delay.
+//! fault. The leader dies a few seconds later, and the bound then allows for no delay. Until then the
+//! ended delays still count, because a transfer that began under them blocks writes until its deadline.
 
 use super::slowness::Slowness;
 use super::{Phase, Subject, WorldOf};
@@ -358,6 +359,10 @@ impl<S: Subject> WorldOf<S> {
                     self.nodes[leader].kept_down = true;
                     let power = self.choices.chance("power", 500);
                     self.crash(leader, power);
+                    if self.lasting.round == Round::Aftermath {
+                        self.lasting.delays.expire();
+                        self.progress.moved(self.now);
+                    }
                     self.find_fastest_majority();
                 }
             }
@@ -381,5 +386,6 @@ impl<S: Subject> WorldOf<S> {
         self.heal();
         // Jobs and messages keep the delays with which they have started.
         self.progress.moved(self.now + ended.stage_length());
+        self.lasting.delays = ended.delays;
     }
 }
