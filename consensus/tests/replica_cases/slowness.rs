@@ -17,7 +17,7 @@ fn core(world: &World, node: usize) -> &Core {
 
 /// Only progress depends on time (dissertation 3.9).
 #[test]
-fn timeouts_grow_until_a_leader_is_elected_and_shrink_again() {
+fn slow_links_elect_one_leader_and_the_timeouts_shrink_again() {
     let mut world = World::new(1, 3, config(MemberId(1)));
     // A round trip takes longer than the longest configured election timeout.
     world.faults.latency = 200 * MS;
