@@ -92,9 +92,6 @@ pub(super) struct LastingFaults {
     /// Whether clients may call each node.
     is_served_by: Vec<bool>,
     delays: RecentDelays,
-    /// True if clients also make plain writes while disks or state machines are slow. Only the leader's
-    /// state machine can respond to such a write, so its delay counts even in a slow minority.
-    has_plain_writes: bool,
     /// The node whose log is corrupt, and since when.
     corrupted: Option<(usize, Micros)>,
     /// The clients' quota before the phase.
@@ -126,10 +123,9 @@ impl LastingFaults {
         self.is_served_by.get(node).is_none_or(|serves| *serves)
     }
 
-    /// True if the bound leaves out a leader's slow jobs. Only a unique write completes without its response.
+    /// True if a leader may be slow to apply. Only a unique write completes without its response.
     pub(super) fn needs_unique_writes(&self) -> bool {
-        !self.has_plain_writes
-            && self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
+        self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
     }
 }
 
@@ -212,7 +208,6 @@ impl<S: Subject> WorldOf<S> {
         {
             self.lasting.stages_left.push(Stage::Corruption);
         }
-        self.lasting.has_plain_writes = self.choices.chance("plain-writes", 500);
     }
 
     fn impose_lasting_faults(&mut self) {
@@ -246,11 +241,9 @@ impl<S: Subject> WorldOf<S> {
         let suffices = |delay: &Micros| self.has_quorum_without(|node| is_excluded(node, *delay));
         let Some(delay) = delays.filter(suffices).min() else { return false };
         let serves = |node| !is_excluded(node, delay) && self.is_member(node);
-        let leader = self.leader().map_or_else(MemberFaults::default, |leader| members[leader]);
-        let leader_delay =
-            if self.lasting.has_plain_writes { leader.delay() } else { leader.link_delay() };
+        let leader_links = self.leader().map_or(0, |leader| members[leader].link_delay());
         self.lasting.is_served_by = (0..members.len()).map(serves).collect();
-        self.lasting.delays.observe(delay.max(leader_delay), self.now);
+        self.lasting.delays.observe(delay.max(leader_links), self.now);
         true
     }
 
