@@ -91,7 +91,7 @@ impl Status {
 fn progress(replica: &ReplicaStatus, member: MemberId) -> Option<(Micros, u64)> {
     if member == replica.member {
         let commit = replica.contact.map_or(replica.commit, |it| it.commit);
-        return Some((0, commit.0.saturating_sub(replica.durable.index.0)));
+        return Some((0, replica.entries_between(replica.durable.index, commit)));
     }
     match replica.peers.iter().find(|peer| peer.member == member) {
         Some(peer) => {

@@ -8,6 +8,7 @@ use super::report::{ClusterStatus, DamageView, LocalStatus, MemberStatus, PeerVi
 use super::roster::{self, Seat};
 use super::{Context, Need, Service};
 use holdfast_consensus::replica::{DamageStatus, PeerStatus, ReplicaStatus};
+use holdfast_consensus::rivals::RESTORED_ABOVE;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
 use holdfast_env as env;
 use holdfast_fsm::DiskUsage;
@@ -248,6 +249,12 @@ impl Service {
     }
 }
 
+/// The entries between two indexes. A restore skips indexes, so the lag of a member without its snapshot is unknown.
+fn lag(applied: u64, commit: u64) -> Option<u64> {
+    let lacks_snapshot = applied < RESTORED_ABOVE.0 && commit >= RESTORED_ABOVE.0;
+    (!lacks_snapshot).then(|| commit.saturating_sub(applied))
+}
+
 fn local(node: &Node) -> LocalStatus {
     let published = node.published();
     let me = node.peers().me();
@@ -344,7 +351,7 @@ pub(super) async fn cluster(node: &Arc<Node>, groups: Vec<Replica>) -> ClusterRe
     let commit = verdict::confirmed_commit(&status, &raft_groups);
     let ClusterStatus { leader, term, cluster, members } = status;
     let describe = |status: MemberStatus| MemberReport {
-        unapplied: commit.zip(status.applied).map(|(all, applied)| all.saturating_sub(applied)),
+        unapplied: commit.zip(status.applied).and_then(|(all, applied)| lag(applied, all)),
         build: Build::of(&levels, &status.member),
         status,
     };
