@@ -55,14 +55,17 @@ impl Origin {
     }
 }
 
-/// Adds the clusters that have shared a disk with an ancestor.
+/// Adds the clusters that have owned a disk after an ancestor. One that owned it before has only given up a machine.
 fn add_earlier_restores(ancestors: &mut BTreeSet<String>, census: &Census) {
     let disks = census.holdings.values().map(|holdings| &holdings.earlier_clusters);
-    while let Some(owners) =
-        disks.clone().find(|owners| !owners.is_disjoint(ancestors) && !owners.is_subset(ancestors))
-    {
-        ancestors.extend(owners.iter().cloned());
+    while let Some(heir) = disks.clone().find_map(|owners| first_heir(owners, ancestors)) {
+        ancestors.insert(heir.clone());
     }
+}
+
+/// The first of these owners that follows an ancestor, and is not known to be one.
+fn first_heir<'a>(owners: &'a [String], ancestors: &BTreeSet<String>) -> Option<&'a String> {
+    owners.iter().skip_while(|it| !ancestors.contains(*it)).find(|it| !ancestors.contains(*it))
 }
 
 /// Release 0.1.6 recorded the source only on the restored member, which may have been replaced since.
@@ -71,4 +74,29 @@ fn owners_of_most_disks(census: &Census) -> BTreeSet<String> {
     let owners = census.holdings.values().flat_map(|holdings| &holdings.earlier_clusters);
     let has_most = |owner: &&String| 2 * owners.clone().filter(|it| it == owner).count() > members;
     owners.clone().filter(has_most).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repair::Holdings;
+    use holdfast_fsm::records::{Owner, VolumeId};
+
+    #[test]
+    fn only_the_owners_that_follow_an_ancestor_are_ancestors() {
+        let disks = [vec!["first", "second"], vec!["staging", "production", "first"]];
+        let mut census = Census::default();
+        for (number, owners) in (1..).zip(disks) {
+            let holdings = Holdings {
+                source: Some("production".to_owned()),
+                earlier_clusters: owners.into_iter().map(str::to_owned).collect(),
+                ..Holdings::default()
+            };
+            let owner = Owner { node: format!("n{number}"), volume: VolumeId(number) };
+            census.holdings.insert(owner, holdings);
+        }
+        let origin = Origin { cluster: "third".to_owned(), epoch: 1, ..Origin::default() };
+        let lineage = Vec::from_iter(origin.lineage(&census));
+        assert_eq!(lineage, ["first", "production", "second", "third"]);
+    }
 }

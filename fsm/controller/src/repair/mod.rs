@@ -37,8 +37,8 @@ pub struct Holdings {
     pub quarantined: BTreeSet<String>,
     /// The id of the cluster whose state was restored or recovered on this node.
     pub source: Option<String>,
-    /// The ids of the other related clusters that have owned its volume.
-    pub earlier_clusters: BTreeSet<String>,
+    /// The ids of the other related clusters that have owned its volume, oldest first.
+    pub earlier_clusters: Vec<String>,
 }
 
 /// The reports of the members.

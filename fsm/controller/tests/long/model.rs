@@ -12,7 +12,7 @@ use holdfast_controller::repair::{
 use holdfast_fsm::records::{Assignment, Owner, ResourceKind, Stamp, Target, VolumeId};
 use holdfast_partitions::plane::{CopyHistory, Sighting, Stage};
 use holdfast_partitions::stamp::is_related;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 
@@ -600,7 +600,8 @@ impl World {
             cluster: cluster(self.epoch).to_string(),
             epoch: self.epoch,
             is_checked: false,
-            recorded: BTreeSet::new(),
+            // The backup has the ancestors that its own cluster has stored.
+            recorded: (0..self.source).map(|epoch| cluster(epoch).to_string()).collect(),
         };
         let choices = Choices::default();
         let decisions = BTreeMap::from([(PARTITION.to_owned(), self.decision())]);

@@ -16,8 +16,10 @@ pub(crate) struct Inventory {
     pub(crate) created: BTreeMap<u64, u64>,
     /// The placements of earlier epochs that this volume has owned after a restore: the new epoch and their incarnation.
     pub(crate) inherited: BTreeSet<(u64, u64)>,
-    /// Its earlier owners, which may take it back.
-    owners: BTreeSet<(ClusterId, String)>,
+    /// Its earlier owners, oldest first. They may take it back.
+    ///
+    /// Release 0.1.6 has a set here. That has the same encoding, but is written in the order of the ids.
+    owners: Vec<(ClusterId, String)>,
 }
 
 impl Checksummed for Inventory {
@@ -48,12 +50,17 @@ impl<D: Disk> PartitionStorage<D> {
         Inventory::read(&self.disk)
     }
 
-    /// The other related clusters that have owned this volume.
+    /// The other related clusters that have owned this volume, in the order in which they last gave it up.
     #[doc(hidden)]
-    pub fn earlier_clusters(&self) -> Result<BTreeSet<ClusterId>, PlaneError> {
+    pub fn earlier_clusters(&self) -> Result<Vec<ClusterId>, PlaneError> {
         let own = self.volume().cluster;
-        let owners = self.inventory()?.owners.into_iter().map(|(cluster, _)| cluster);
-        Ok(owners.filter(|cluster| *cluster != own && is_related(*cluster, own)).collect())
+        let mut clusters = Vec::new();
+        for (cluster, _) in self.inventory()?.owners {
+            if cluster != own && is_related(cluster, own) {
+                move_to_end(&mut clusters, cluster);
+            }
+        }
+        Ok(clusters)
     }
 
     pub(crate) fn store_inventory(&self, inventory: &Inventory) -> Result<(), PlaneError> {
@@ -83,14 +90,60 @@ impl<D: Disk> PartitionStorage<D> {
         let Some(old) = other else { return Ok(()) };
         let storage = Self::open(disk, old.cluster, &old.node, old.volume)?;
         let mut inventory = storage.inventory()?;
-        inventory.owners.insert((old.cluster, old.node));
+        move_to_end(&mut inventory.owners, (old.cluster, old.node));
         storage.store_inventory(&inventory)?;
         let new = Volume { cluster, node: node.to_owned(), volume: old.volume };
         Ok(storage.replace(DATA_DIR, VOLUME_FILE, &new.encode()?)?)
     }
 }
 
+fn move_to_end<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    list.retain(|it| *it != item);
+    list.push(item);
+}
+
 fn recorded_owner(disk: &impl Disk) -> Result<Option<Volume>, PlaneError> {
     let bytes = files::read(disk, VOLUME_FILE)?;
     bytes.map(|it| Volume::decode(&it).map_err(|why| PlaneError::Foreign(why.into()))).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stamp::VolumeId;
+    use holdfast_disk::MemDisk;
+
+    #[test]
+    fn a_volume_lists_its_owners_in_order() {
+        let disk = MemDisk::new();
+        let open = |id| PartitionStorage::open(disk.clone(), ClusterId(id), "n1", VolumeId(1));
+        open(3).unwrap();
+        for id in [1, 2, 1, 4] {
+            PartitionStorage::inherit(disk.clone(), ClusterId(id), "n1").unwrap();
+        }
+        assert_eq!(open(4).unwrap().earlier_clusters().unwrap(), [3, 2, 1].map(ClusterId));
+    }
+
+    /// The inventory of release 0.1.6.
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Released {
+        created: BTreeMap<u64, u64>,
+        inherited: BTreeSet<(u64, u64)>,
+        owners: BTreeSet<(ClusterId, String)>,
+    }
+
+    impl Checksummed for Released {
+        const MAGIC: [u8; 8] = Inventory::MAGIC;
+        const WHAT: &'static str = Inventory::WHAT;
+    }
+
+    #[test]
+    fn this_release_and_the_previous_one_read_the_same_file() {
+        let owners = [2, 1].map(|id| (ClusterId(id), "n1".to_owned()));
+        let current = Inventory { owners: owners.to_vec(), ..Inventory::default() };
+        let released = Released::decode(&current.encode().unwrap()).unwrap();
+        assert_eq!(released.owners, BTreeSet::from(owners));
+        let upgraded = Inventory::decode(&released.encode().unwrap()).unwrap();
+        assert_eq!(upgraded.owners, Vec::from_iter(released.owners));
+    }
 }
