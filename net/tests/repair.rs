@@ -55,9 +55,19 @@ fn disk_of_staging(dir: &Path, image: &Path) -> PathBuf {
     staging.data(2).join("data")
 }
 
+/// Leaves the goals as release 0.1.6 does after a restore: checked, but without ancestors.
+fn forget_ancestors(trio: &Cluster) {
+    let mut goals = eventually("the check after the restore", || {
+        let stored = stdout(&run(trio, "kv get _holdfast/partitions"));
+        serde_json::from_str::<Value>(&stored).ok().filter(|it| it["checked_epoch"].is_u64())
+    });
+    goals.as_object_mut().expect("an object").remove("lineage").expect("the ancestors");
+    assert_eq!(trio.call(0, "PUT", "/v1/kv/_holdfast/partitions", &goals).0, 200);
+}
+
 #[test]
 fn the_disk_of_a_descendant_or_a_sibling_has_no_copies() {
-    for is_sibling in [false, true] {
+    for (is_sibling, is_unrecorded) in [(false, false), (true, false), (true, true)] {
         let _testbed = Testbed::start();
         let [production, staging] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
         let image = production.path().join("image");
@@ -71,6 +81,9 @@ fn the_disk_of_a_descendant_or_a_sibling_has_no_copies() {
             restore_all(&mut trio, &image);
         }
         next_step(&trio, "none");
+        if is_unrecorded {
+            forget_ancestors(&trio);
+        }
         trio.wipe(2);
         disk::create_dir(trio.data(2)).unwrap();
         disk::copy(foreign, trio.data(2).join("data")).unwrap();

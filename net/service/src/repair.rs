@@ -96,14 +96,13 @@ impl Service {
         revivals.clone().try_for_each(|(name, _)| revival::require_choices(plan, name))?;
         let due = plan.findings.iter().filter_map(|it| Some((it, choices.source(it)?)));
         let due = Vec::from_iter(due);
-        let mut waits_for = self.reassign(cx, view, &due, &choices.without).await?;
+        let mut waits_for = self.reassign(cx, view, plan, &due, &choices.without).await?;
         if !due.is_empty() {
             waits_for.get_or_insert_with(|| "the new owners are adopting their copies".to_owned());
         }
         revival::store_choices(&self.node, view, plan, choices).await?;
         for (name, revival) in revivals {
-            // A revival may store no decision, and its owners continue only from the copies of recorded ancestors.
-            goals::change(&self.node, |goals| goals.lineage.extend(plan.lineage.clone())).await?;
+            store_lineage(&self.node, plan).await?;
             let is_settled = !plan.unplaced.contains(name) && !plan.unsettled.contains(name);
             revival::advance(&self.node, view, name, revival, is_settled).await?;
             waits_for = Some(format!("bringing back {name}"));
@@ -119,6 +118,7 @@ impl Service {
         &self,
         cx: &Context,
         view: &Reader,
+        plan: &Plan,
         due: &[(&Finding, Source<'_>)],
         without: &BTreeSet<String>,
     ) -> Result<Option<String>, Error> {
@@ -148,6 +148,7 @@ impl Service {
             *ownership.owned.entry(target.clone()).or_default() += 1;
             targets.push(target);
         }
+        store_lineage(node, plan).await?;
         for ((finding, source), target) in due.iter().zip(targets).take(PER_ROUND) {
             if let Some(why) = self.continue_on(cx, view, &pass, (finding, *source), target).await?
             {
@@ -192,6 +193,14 @@ impl Service {
     }
 }
 
+/// Stores the clusters whose copies the plan has considered, so that a new owner continues from the same ones.
+///
+/// It must precede every placement that the plan causes. A cluster that was restored under 0.1.6 has no such record, and
+/// its nodes accept the copies of every relative until it has one.
+async fn store_lineage(node: &Node, plan: &Plan) -> Result<(), Error> {
+    goals::change(node, |goals| goals.lineage.extend(plan.lineage.iter().cloned())).await
+}
+
 /// What the operator gives up by continuing from this copy, as a suffix for the audit log.
 fn accepted_loss(finding: &Finding, from: Option<&PartitionCopy>) -> &'static str {
     match finding.verdict() {
@@ -214,10 +223,6 @@ async fn decide(
     from: Option<&PartitionCopy>,
     seen: &Judgement,
 ) -> Result<(LogId, Answer), Error> {
-    // The new owner continues only from the copy of a recorded ancestor.
-    if let Some(ancestor) = from.and_then(|copy| copy.made_by.as_ref()) {
-        goals::change(node, |goals| goals.lineage.extend([ancestor.clone()])).await?;
-    }
     let name = partition.to_owned();
     let earlier = reading(view, move |view| Decision::read(view, &name)).await??;
     let listed = seen.copies.iter().map(PartitionCopy::number);

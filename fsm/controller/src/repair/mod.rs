@@ -165,11 +165,7 @@ impl Plan {
     ///
     /// # Errors
     /// If the store cannot be read.
-    pub fn of_partition(
-        view: &View,
-        census: &Census,
-        row: Assignment,
-    ) -> Result<Option<Finding>, ReadError> {
+    pub fn of_partition(view: &View, census: &Census, row: Assignment) -> Result<Self, ReadError> {
         let name = row.stamp.name.clone();
         let decisions = BTreeMap::from([(name.clone(), Decision::read(view, &name)?)]);
         let choices = Choices::default();

@@ -80,9 +80,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Judges a partition whose owner has lost its copy.
-    pub(super) fn judge_without_owner(mut self, row: Assignment) -> Option<Finding> {
+    pub(super) fn judge_without_owner(mut self, row: Assignment) -> Plan {
         let (basis, copies) = self.take(&row);
-        Some(Finding { row, served: None, judgement: basis.judge(&copies)? })
+        let finding =
+            basis.judge(&copies).map(|judgement| Finding { row, served: None, judgement });
+        self.plan.findings.extend(finding);
+        self.plan
     }
 
     /// Adds a placement.

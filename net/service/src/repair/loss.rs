@@ -1,5 +1,6 @@
 //! The commands that declare a disk lost. They go through the repair, which is the only gate for giving up records.
 
+use super::store_lineage;
 use crate::{Context, Service};
 use holdfast_controller::records::{Drain, PartitionGoals};
 use holdfast_controller::repair::{Census, Choices, Plan, Verdict};
@@ -45,9 +46,9 @@ impl Service {
         let view = newest_view(&self.node, None).await?;
         let census = complete_census(&self.node, &view, Some(name), &row.owner.node).await?;
         let owned = row.clone();
-        let finding =
+        let plan =
             reading(&view, move |view| Plan::of_partition(view, &census, owned.clone())).await??;
-        let finding = finding.ok_or_else(Error::busy)?;
+        let finding = plan.findings.first().ok_or_else(Error::busy)?;
         if let Some(better) = finding.better_than(to) {
             let error = Error::conflict(format!(
                 "{better} has a better copy of {name} than {to}; `holdfast partition repair` shows all copies. To continue on {to} \
@@ -60,8 +61,8 @@ impl Service {
         }
         let nodes = [(name.clone(), to.to_owned())].into();
         let choices = Choices { nodes, accepts_loss: true, ..Choices::default() };
-        let source = choices.source(&finding).ok_or_else(Error::busy)?;
-        match self.reassign(cx, &view, &[(&finding, source)], &BTreeSet::new()).await? {
+        let source = choices.source(finding).ok_or_else(Error::busy)?;
+        match self.reassign(cx, &view, &plan, &[(finding, source)], &BTreeSet::new()).await? {
             Some(why) => Err(Error::conflict(why)),
             None => Ok(()),
         }
@@ -81,12 +82,12 @@ impl Service {
             Ok(census) => census,
             Err(why) => return Ok(Some(why.message)),
         };
-        let mut findings = census::plan(&view, census, &choices).await?.findings;
-        findings.retain(|finding| {
+        let mut plan = census::plan(&view, census, &choices).await?;
+        plan.findings.retain(|finding| {
             finding.best().is_some() && volumes.contains(&finding.row.owner.volume.to_string())
         });
         let mut due = Vec::new();
-        for finding in &findings {
+        for finding in &plan.findings {
             let name = &finding.row.stamp.name;
             let source = choices.source(finding).ok_or_else(|| {
                 Error::conflict(format!(
@@ -95,8 +96,10 @@ impl Service {
             })?;
             due.push((finding, source));
         }
-        let waits_for = self.reassign(cx, &view, &due, &BTreeSet::new()).await?;
+        let waits_for = self.reassign(cx, &view, &plan, &due, &BTreeSet::new()).await?;
         if waits_for.is_none() {
+            // The leader places the remaining partitions next, even if none was due here.
+            store_lineage(&self.node, &plan).await?;
             former::withdraw(&self.node, &[lost.to_owned()].into()).await?;
         }
         Ok(waits_for)
