@@ -147,17 +147,20 @@ impl Node {
         let attempt = |service: Service, cx: Context, within| async move {
             is_sent.store(true, Ordering::Relaxed);
             let until = clock::instant() + Duration::from_millis(within);
+            let mut is_slow = false;
             loop {
                 // A very short last request would time out before it learns what the change waits for.
                 let left = clock::until(until);
-                let has_time = left > 2 * POLL_TIMEOUT;
+                let has_time = !is_slow && left > 2 * POLL_TIMEOUT;
                 let timeout = millis(if has_time { POLL_TIMEOUT } else { left }).max(1);
                 let continues = is_recorded.load(Ordering::Relaxed);
                 let recorded = if continues { "&recorded=true" } else { "" };
                 let relay =
                     Relay(Some(format!("{path}timeout_ms={timeout}&passed=true{recorded}")));
                 let cx = cx.clone().with_timeout(Some(timeout));
+                let sent_at = clock::instant();
                 let result = response_of(send(service.clone(), cx, relay, continues).await);
+                let was_cut_short = has_time && clock::since(sent_at) >= POLL_TIMEOUT;
                 match result {
                     Ok(json) if json["done"] == false && has_time => {
                         is_recorded.fetch_or(json["recorded"] == true, Ordering::Relaxed);
@@ -166,6 +169,8 @@ impl Node {
                     Err(why) if why.may_commit == Some(true) && has_time => {
                         holdfast_env::sleep(RETRY_DELAY).await;
                     }
+                    // The timeout also limits the barrier and the relay, so the next request gets all the remaining time.
+                    Err(why) if why.kind == Kind::Unavailable && was_cut_short => is_slow = true,
                     // A leader that runs 0.1.6 knows `recorded` only for a change of members.
                     Err(why) if why.kind == Kind::Invalid && continues => {
                         is_recorded.store(false, Ordering::Relaxed);
