@@ -188,7 +188,7 @@ impl Link {
     ) -> Result<(Self, LinkDriver), LinkError> {
         let handshake = async {
             if token.is_some() {
-                probe::before_sending_a_token(to).await?;
+                to.before_sending_a_token().await?;
             }
             let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
             let (reader, mut writer) = stream.into_split();
@@ -447,7 +447,7 @@ pub(crate) struct Target {
     pub(crate) host: String,
     /// `None` for plain text.
     pub(crate) tls: Option<Tls>,
-    pub(crate) is_loopback: bool,
+    is_loopback: bool,
 }
 
 impl Target {
@@ -458,6 +458,14 @@ impl Target {
             tls,
             is_loopback: url.at.is_loopback(),
         }
+    }
+
+    /// Fails if a token would leave this machine unencrypted, for a port that requires TLS.
+    pub(crate) async fn before_sending_a_token(&self) -> io::Result<()> {
+        if self.tls.is_some() || self.is_loopback {
+            return Ok(());
+        }
+        probe::accepts_plaintext(&self.address, &self.host).await
     }
 
     /// Adds the remedy to a TLS error. Other errors are unchanged.

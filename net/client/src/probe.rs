@@ -2,7 +2,6 @@
 //!
 //! Such a port can reject plaintext only after it was sent. So a client without TLS first asks without its token.
 
-use crate::link::Target;
 use bytes::Bytes;
 use holdfast_env as env;
 use holdfast_socket::transport::Transport;
@@ -17,16 +16,13 @@ use std::io;
 /// The largest response that is read, in bytes.
 const RESPONSE_MAX: usize = 64 << 10;
 
-/// Fails if a token would leave this machine unencrypted, for a port that does not accept plaintext.
-pub(crate) async fn before_sending_a_token(to: &Target) -> io::Result<()> {
-    if to.tls.is_some() || to.is_loopback {
-        return Ok(());
-    }
-    let stream = Transport::connect_with(&to.address, &to.host, None).await?;
+/// Fails if the port at this HOST:PORT rejects plaintext.
+pub(crate) async fn accepts_plaintext(address: &str, host: &str) -> io::Result<()> {
+    let stream = Transport::connect_with(address, host, None).await?;
     let (mut sender, connection) =
         handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     env::spawn(connection);
-    let request = Request::get("/livez").header(HOST, &to.address).body(Empty::<Bytes>::new());
+    let request = Request::get("/livez").header(HOST, address).body(Empty::<Bytes>::new());
     let response = sender.send_request(request.map_err(io::Error::other)?).await;
     let body = Limited::new(response.map_err(io::Error::other)?.into_body(), RESPONSE_MAX);
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();

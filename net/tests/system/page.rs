@@ -38,7 +38,7 @@ fn the_page_outlives_its_node_and_claims_nothing_without_evidence() {
     visit(&mut page, &url(trio.port));
     shows(&mut page, "ok", "All 3 members are healthy");
     page.wait_for("q('#members').textContent.split('up to date').length === 4");
-    page.wait_for("q('#facts meter').max > 0 && document.title === '✓ Holdfast'");
+    page.wait_for("q('#facts meter').max > 0 && document.title === '\u{2713} Holdfast'");
     page.screenshot("status-page.png");
 
     trio.kill(0);
@@ -81,11 +81,11 @@ fn a_hidden_tab_shows_no_tick_and_reports_a_failure() {
     let dir = tempfile::tempdir().expect("a directory");
     let (node, port) = single(dir.path(), &[]);
     visit(&mut page, &url(port));
-    page.wait_for("document.title === '✓ Holdfast'");
+    page.wait_for("document.title === '\u{2713} Holdfast'");
     page.call("Target.createTarget", &json!({ "url": "about:blank" }));
     page.wait_for("document.hidden && document.title === 'Holdfast'");
     drop(node);
-    page.wait_for("document.hidden && document.title === '✗ Holdfast'");
+    page.wait_for("document.hidden && document.title === '\u{2717} Holdfast'");
 }
 
 /// Asserts that the page gives this reason for a rejection, and then sends no further request.

@@ -4,7 +4,6 @@ use super::Position;
 use super::events::{Message, Parser};
 use crate::address::BaseUrl;
 use crate::link::Target;
-use crate::probe;
 use crate::tls::{Files, Tls};
 use crate::{Credentials, Error};
 use bytes::Bytes;
@@ -148,7 +147,7 @@ impl Endpoint {
     async fn get(&self, path: &str) -> Result<Response<Incoming>, Cause> {
         let to = &self.to;
         if self.token.is_some() {
-            probe::before_sending_a_token(to).await?;
+            to.before_sending_a_token().await?;
         }
         let stream = Transport::connect_with(&to.address, &to.host, to.tls.as_ref()).await?;
         let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
