@@ -50,7 +50,7 @@ fn disk_of_staging(dir: &Path, image: &Path) -> PathBuf {
     next_step(&staging, "find_disks");
     done(&run(&staging, "partition repair --use orders/0=n3 --accept-loss --yes"));
     let (directory, _) = eventually("the copy of staging", || copy_on(&staging, 2, "orders"));
-    disk::write(directory.join("records"), "staging").unwrap();
+    disk::write(directory.join("records"), "staging").expect("it succeeds");
     staging.stop_all();
     staging.data(2).join("data")
 }

@@ -383,6 +383,10 @@ async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost, image:
     add_survivors(drill, second, expected, &old, image).await;
 }
 
+/// The actions that bring a restored cluster to the point at which its partitions can be repaired.
+const STEPS_BEFORE_REPAIR: [&str; 7] =
+    ["wait", "inspect", "start", "start_or_upgrade", "recover_group", "promote", "resolve_alarm"];
+
 /// Starts a second node, and follows the advice until the cluster serves every surviving record.
 async fn add_survivors(
     drill: &Drill<'_>,
@@ -425,20 +429,7 @@ async fn add_survivors(
     eventually(world, ("progress", 10 * SECOND), async || finish::put(&request()).await.map(drop))
         .await;
     // A rule may have added the node as a learner.
-    operator
-        .follow_until(|step| {
-            let before_repair = [
-                "wait",
-                "inspect",
-                "start",
-                "start_or_upgrade",
-                "recover_group",
-                "promote",
-                "resolve_alarm",
-            ];
-            !before_repair.contains(&step.action())
-        })
-        .await;
+    operator.follow_until(|step| !STEPS_BEFORE_REPAIR.contains(&step.action())).await;
     // The advice may already have brought the third node back.
     let of_third = old.copies[third.number].iter().filter(|_| third.is_enabled.get());
     let present = Vec::from_iter(survivors.iter().chain(of_third).cloned());
