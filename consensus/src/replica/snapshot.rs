@@ -184,10 +184,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && self.core.durable().index >= self.apply.applied.last.index
     }
 
-    /// A snapshot of a disputed state would replace the one that may still be right. One on demand replaces none, and
-    /// its peer may be the voter that the dispute waits for.
+    /// A snapshot of a disputed state would replace the one that may still be right. That does not matter if the old one
+    /// cannot be used, or if a peer waits for one on demand. The peer may be the member that ends the dispute.
     fn dispute_prevents_snapshot(&self) -> bool {
-        self.is_disputed() && !(self.snapshots_on_demand() && self.build.is_requested)
+        let is_usable = !self.build.unreadable && self.snapshot_index() >= self.core.first().prev();
+        self.is_disputed() && is_usable && !(self.snapshots_on_demand() && self.build.is_requested)
     }
 
     /// Returns how far to apply. A snapshot can start only while the log holds all applied entries durably, so one that
