@@ -374,7 +374,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         };
         match kind {
             // A failed job may have replaced the state too.
-            JobKind::Adopt => self.comparison.on_copied(),
+            JobKind::Adopt => self.comparison.on_copied(result.is_ok()),
             JobKind::Standing => self.comparison.on_stored(result.is_ok(), self.now),
             _ => {}
         }

@@ -112,10 +112,12 @@ impl DigestComparison {
     }
 
     /// Records that a snapshot has replaced the state, which is no witness until it is confirmed.
-    pub(super) fn on_copied(&mut self) {
+    pub(super) fn on_copied(&mut self, has_succeeded: bool) {
         self.reset();
         self.result.standing.is_copy = true;
-        self.stored = None;
+        // The job has stored that fact first.
+        let stored = self.stored.filter(|_| has_succeeded);
+        self.stored = stored.map(|stored| Standing { is_copy: true, ..stored });
     }
 
     /// When the standing should be stored, if it has changed.
