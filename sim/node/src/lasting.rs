@@ -109,6 +109,7 @@ impl Lasting {
             () = self.reset_repeatedly(world, writes), if self.resets.machines != 0 => {}
         }
         self.end(world);
+        world.truth.borrow_mut().forget_slow_links(world);
         tracing::info!("the lasting faults have ended");
     }
 

@@ -193,6 +193,15 @@ impl Truth {
         (path.heard_at + silence).min(path.refused_since.unwrap_or(at)) + self.slack < at
     }
 
+    /// Records that the slow links are quick again, and that their connections were reset. Their delays then excuse nothing.
+    pub(crate) fn forget_slow_links(&mut self, world: &World) {
+        self.slack = 0;
+        let sound_from = world.now() + service_time(world) + RECONNECT;
+        for path in self.paths.iter_mut().flatten() {
+            path.sound_from = path.sound_from.min(sound_from);
+        }
+    }
+
     /// Makes the next question sample again, even within the same microsecond.
     pub(crate) fn invalidate(&mut self, now: Micros) {
         self.sampled_at = self.sampled_at.min(now.saturating_sub(1));

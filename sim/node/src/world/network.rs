@@ -136,8 +136,10 @@ impl Network {
     /// Limits the bytes per second of each connection to and from a machine.
     pub(crate) fn set_rate(&mut self, machine: usize, rate: Option<u64>) {
         for other in 0..self.links.len() {
-            self.links[machine][other].rate = rate;
-            self.links[other][machine].rate = rate;
+            for (from, to) in [(machine, other), (other, machine)] {
+                self.links[from][to].rate = rate;
+                self.links[from][to].longest_queue = 0;
+            }
         }
     }
 
