@@ -129,15 +129,18 @@ impl Core {
         )
             .hash(h);
         let broadcast = leader.reads.newest_broadcast();
+        let offer = leader.transfer.as_ref().filter(|t| t.is_for_stall);
         for (member, p) in &leader.peers {
             (member, p.matched, p.next, p.state, p.inflight()).hash(h);
             let (min_round, commit_sent, fetch, low_disk) = p.fingerprint_state();
             (commit_sent, fetch.is_some(), low_disk, p.was_offered).hash(h);
+            let offered_after = offer.filter(|t| t.to == *member).map(|t| t.round_before_offer);
             if counts {
-                (fetch, min_round, p.replied_round).hash(h);
+                (fetch, min_round, p.replied_round, offered_after).hash(h);
             } else {
                 // Rounds affect behaviour only through these comparisons.
                 (min_round > leader.round).hash(h);
+                offered_after.map(|round| p.replied_round > round).hash(h);
                 for before in leader.reads.in_flight() {
                     (p.replied_round > *before).hash(h);
                 }

@@ -14,9 +14,9 @@
 //! itself been unable to apply entries for half of that time. Otherwise an entry that is slow on
 //! every member would pass leadership from one member to the next.
 //!
-//! A leader that applies again stops repeating its offer. It still waits for the transfer to end,
-//! because the voter may be campaigning already. A leader that has offered a transfer serves no
-//! lease reads for the rest of its term, even if the voter declines.
+//! A leader that applies again stops repeating its offer. The voter may be campaigning already, so
+//! the leader resumes only once the voter has replied to a later request. A leader that has offered
+//! a transfer serves no lease reads for the rest of its term, even if the voter declines.
 
 use super::Core;
 use super::leader::Leader;
@@ -50,6 +50,8 @@ pub(crate) struct Transfer {
     pub(crate) awaits_target: bool,
     /// When TimeoutNow was last sent to the target.
     timeout_now_sent_at: Option<Micros>,
+    /// The last round before that TimeoutNow.
+    pub(crate) round_before_offer: u64,
     /// True if the leader started it because applying had stalled.
     pub(crate) is_for_stall: bool,
 }
@@ -62,6 +64,7 @@ impl Leader {
             deadline: shared.now + self.catch_up_limit(shared),
             awaits_target: false,
             timeout_now_sent_at: None,
+            round_before_offer: 0,
             is_for_stall: false,
         }
     }
@@ -82,8 +85,12 @@ impl Leader {
         }
         let Some(transfer) = &mut self.transfer else { return };
         transfer.awaits_target = false;
-        // The transfer still lasts until its deadline, because the target may be campaigning already.
         if transfer.is_for_stall && shared.applying != Applying::Stalled {
+            // A target that campaigns no longer replies in this term.
+            let replied = self.peers.get(&to).map_or(0, |peer| peer.replied_round);
+            if replied > transfer.round_before_offer {
+                transfer.deadline = shared.now;
+            }
             return;
         }
         let last = shared.log.last();
@@ -95,6 +102,7 @@ impl Leader {
             return;
         }
         transfer.timeout_now_sent_at = Some(shared.now);
+        transfer.round_before_offer = self.round;
         self.lease.relinquish();
         let left = transfer.deadline.saturating_sub(shared.now);
         let within = if left > 0 && shared.is_unfit() { UNFIT } else { left };

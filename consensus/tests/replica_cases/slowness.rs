@@ -1,7 +1,7 @@
 //! Slow disks and links delay a majority, but do not stop it.
 
 use crate::common::replica_cases::cluster;
-use crate::world::{MS, SECOND, World, advance, config, members_of, write};
+use crate::world::{Faults, MS, SECOND, World, advance, config, members_of, write};
 use holdfast_consensus::change::ChangeRefusal;
 use holdfast_consensus::core::Core;
 use holdfast_consensus::fault::Refusal;
@@ -189,4 +189,30 @@ fn repeated_request_for_a_read_index_does_not_count_against_the_limit() {
     world.submit(follower, None, 10 * SECOND);
     advance(&mut world, 2 * SECOND);
     assert_eq!(world.stats.get("barrier"), 1, "{:?}", world.last_outcome);
+}
+
+#[test]
+fn declined_offer_blocks_no_writes_once_the_stall_has_ended() {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("there is a leader");
+    // Slow commits give a transfer more than three seconds.
+    world.faults.slow_log = 1_500 * MS;
+    for value in 0..4 {
+        world.submit(leader, Some(value), 20 * SECOND);
+        advance(&mut world, 5 * SECOND);
+    }
+    world.faults.slow_apply = 2_500 * MS;
+    let committed = core(&world, leader).commit();
+    world.submit(leader, Some(4), 20 * SECOND);
+    while core(&world, leader).commit() == committed {
+        advance(&mut world, 10 * MS);
+    }
+    // By then every member has begun to apply the entry.
+    advance(&mut world, 20 * MS);
+    world.faults = Faults::default();
+    advance(&mut world, 2_700 * MS);
+    assert_eq!(world.stats.get("transfer-expired"), 1, "{:?}", world.stats);
+    world.submit(leader, Some(5), 20 * SECOND);
+    advance(&mut world, 50 * MS);
+    assert_eq!((world.leader(), world.acked.len()), (Some(leader), 6));
 }

@@ -37,6 +37,8 @@ pub(crate) struct Faults {
     pub(crate) slow_receive: Micros,
     /// The delay that is added to every job of the log.
     pub(crate) slow_log: Micros,
+    /// The delay that is added to every job of the state machine.
+    pub(crate) slow_apply: Micros,
     /// True if messages and jobs take no time but these delays.
     pub(crate) is_exact: bool,
 }
@@ -300,6 +302,7 @@ impl World {
                 let delay = match lane {
                     Lane::Receive => self.faults.slow_receive,
                     Lane::Log => self.faults.slow_log,
+                    Lane::Apply => self.faults.slow_apply,
                     _ => 0,
                 };
                 let after = delay + self.jitter(20);

@@ -14,8 +14,7 @@ const PAID_AFTER_END: Micros = 4;
 
 #[derive(Copy, Clone, Debug, Default)]
 struct LastTimes {
-    /// It is `None` for a delay that may not count again.
-    in_force: Option<Micros>,
+    in_force: Micros,
     counted: Micros,
 }
 
@@ -29,10 +28,9 @@ pub struct RecentDelays {
 impl RecentDelays {
     /// Records the delay that is in force now.
     pub fn observe(&mut self, delay: Micros, now: Micros) {
-        self.delays.entry(delay).or_default().in_force = Some(now);
+        self.delays.entry(delay).or_default().in_force = now;
         for (delay, last) in &mut self.delays {
-            let lingers = |end| self.served_at <= end + PAID_AFTER_END * delay + MEMORY;
-            if last.in_force.is_some_and(lingers) {
+            if self.served_at <= last.in_force + PAID_AFTER_END * delay + MEMORY {
                 last.counted = now;
             }
         }
@@ -43,15 +41,10 @@ impl RecentDelays {
         self.served_at = self.served_at.max(at);
     }
 
-    /// Lets the delays so far count only for the waits that have already begun.
-    pub(crate) fn expire(&mut self) {
-        self.delays.values_mut().for_each(|last| last.in_force = None);
-    }
-
-    /// The longest delay that has counted after this time.
+    /// The longest delay that has counted at this time or later.
     #[must_use]
     pub fn longest_since(&self, start: Micros) -> Micros {
-        let counted = self.delays.iter().filter(|(_, last)| last.counted > start);
+        let counted = self.delays.iter().filter(|(_, last)| last.counted >= start);
         counted.map(|(delay, _)| *delay).max().unwrap_or(0)
     }
 }
@@ -66,10 +59,10 @@ mod tests {
         delays.observe(1_000, 0);
         delays.on_served(MEMORY);
         delays.observe(10, 2 * MEMORY);
-        assert_eq!(delays.longest_since(MEMORY), 1_000);
+        assert_eq!(delays.longest_since(2 * MEMORY), 1_000);
         delays.on_served(2 * MEMORY);
         delays.observe(10, 3 * MEMORY);
-        assert_eq!(delays.longest_since(2 * MEMORY), 10);
-        assert_eq!(delays.longest_since(MEMORY), 1_000, "that wait began earlier");
+        assert_eq!(delays.longest_since(3 * MEMORY), 10);
+        assert_eq!(delays.longest_since(2 * MEMORY), 1_000, "that wait began earlier");
     }
 }

@@ -79,9 +79,13 @@ pub(super) async fn run(drill: &Drill<'_>) {
     faults.during(world, &plan.writes, plan.progress.judge(plan.script())).await;
     members(world).for_each(|machine| machine.down_until.set(0));
     plan.complete_command().await;
-    if voters(world).len() > 2 {
-        plan.fail_over_again().await;
-    }
+    let aftermath = Slowness {
+        faults: &Lasting::default(),
+        longest: world.setup.election(),
+        progress: Progress::new(world, vec![Delay::default(); world.machines.len()], view),
+        ..plan
+    };
+    aftermath.fail_over_again().await;
 }
 
 /// Chooses a command, usually about the slowest voter, and does what must come before it.
@@ -125,19 +129,17 @@ impl Slowness<'_> {
     }
 
     /// Kills the leader as soon as every member works again, and every voter has taken a quick write.
-    async fn fail_over_again(self) {
+    async fn fail_over_again(&self) {
         let world = self.drill.world;
+        if voters(world).len() <= 2 {
+            return;
+        }
         finish::until_calm(world).await;
-        // A transfer that began during the faults may still block these writes.
-        self.progress.judge(self.write_across("recovery", sleep(world.setup.election()))).await;
-        let quick = Slowness {
-            faults: &Lasting::default(),
-            longest: world.setup.election(),
-            progress: Progress::new(world, vec![Delay::default(); world.machines.len()], view),
-            ..self
+        let script = async {
+            self.write_across("recovery", sleep(self.longest)).await;
+            self.write_across("later death", self.kill_leader("death-after-slowness")).await;
         };
-        let death = quick.kill_leader("death-after-slowness");
-        quick.progress.judge(quick.write_across("later death", death)).await;
+        self.progress.judge(script).await;
         members(world).for_each(|machine| machine.down_until.set(0));
     }
 
