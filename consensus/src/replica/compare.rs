@@ -12,7 +12,7 @@
 //! | result | action |
 //! |---|---|
 //! | this replica's state is agreed | report any member that differs |
-//! | states differ, and none is agreed | a *dispute*: suspend snapshots and compaction, and the host rejects clients |
+//! | states differ, and none is agreed | a *dispute*: suspend compaction and the snapshots that no peer needs, and the host rejects clients |
 //! | a different state is agreed | stop the replica and report the evidence |
 //!
 //! Invariant: a dispute ends only with an agreement, also across restarts.

@@ -12,7 +12,7 @@
 
 use super::Replica;
 use super::receive::Install;
-use crate::event::Event;
+use crate::event::{Event, RoleKind};
 use crate::fault::StoreFault;
 use crate::io::Input;
 use crate::job::{Job, Lane, SideDone, SideJob};
@@ -184,11 +184,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             && self.core.durable().index >= self.apply.applied.last.index
     }
 
-    /// A snapshot of a disputed state would replace the one that may still be right. That does not matter if the old one
-    /// cannot be used, or if a peer waits for one on demand. The peer may be the member that ends the dispute.
+    /// A snapshot of a disputed state would replace the one that may still be right. But a leader needs one that it can
+    /// send, because the member that waits for it may be the one that ends the dispute.
     fn dispute_prevents_snapshot(&self) -> bool {
         let is_usable = !self.build.unreadable && self.snapshot_index() >= self.core.first().prev();
-        self.is_disputed() && is_usable && !(self.snapshots_on_demand() && self.build.is_requested)
+        let leader_lacks_one = self.core.role() == RoleKind::Leader && !is_usable;
+        let is_demanded = self.snapshots_on_demand() && self.build.is_requested;
+        self.is_disputed() && !leader_lacks_one && !is_demanded
     }
 
     /// Returns how far to apply. A snapshot can start only while the log holds all applied entries durably, so one that
@@ -292,6 +294,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Schedules a replacement for an unreadable snapshot. An idle cluster would otherwise never
     /// take another one, and the peer that needs it would wait forever.
     pub(super) fn on_snapshot_unreadable(&mut self, last: Index, fault: &StoreFault) {
+        // A failed read is no corruption, so it does not justify replacing a snapshot that may be right.
+        if self.is_disputed() && !matches!(fault, StoreFault::Snapshot(_)) {
+            return;
+        }
         if last == self.snapshot_index() && !std::mem::replace(&mut self.build.unreadable, true) {
             self.observe(Event::SnapshotFailed { why: format!("it cannot be sent: {fault}") });
         }
