@@ -171,7 +171,7 @@ impl Setup {
                 &[65_536, 65_536, 256, 512, 2048],
             ),
             disks,
-            sizes: Sizes::draw(choices, is_large || disks.percent > 0),
+            sizes: Sizes::draw(choices, is_large || disks.percent > 0 || passes_log_limit(plan)),
             focus,
             used,
         }
@@ -256,6 +256,11 @@ impl Sizes {
     }
 }
 
+/// True if the plan writes enough large values to pass the limit of a small log.
+fn passes_log_limit(plan: Plan) -> bool {
+    plan.is("dispute") || plan.is("shared-storage")
+}
+
 fn nodes(choices: &mut Choices, plan: Plan) -> usize {
     // Most plans take a voter away.
     let may_be_few = plan.is("none") || plan.is("embedded") || plan.stage == Stage::Disaster;
@@ -291,7 +296,7 @@ fn snapshots(choices: &mut Choices, plan: Plan) -> (u64, u64, SnapshotPolicy) {
         if plan.is("embedded") { &[8, 8, 25, 8192] } else { &[8192, 8192, 12, 30, 100] };
     let entries = choices.choose("snapshot-entries", (5, 8192), entries);
     // These plans are about members whose stores are their only copies.
-    let releases_log = plan.is("dispute") || plan.is("shared-storage");
+    let releases_log = passes_log_limit(plan);
     let kept = &[8192, 1, 5, 40][usize::from(releases_log)..];
     let kept = choices.choose("kept-entries", (1, 8192), kept);
     let mut policy = SnapshotPolicy::for_counts(entries, kept);

@@ -1,6 +1,6 @@
 //! The checkers of the node simulator.
 //!
-//! The book lists every property in one line. These have further requirements:
+//! `sim/node/README.md` lists every property in one line. These have further requirements:
 //!
 //! | property | requirement |
 //! |---|---|

@@ -179,7 +179,8 @@ impl Victim<'_> {
         let steps = (1..=inspect::proved(&disk)?.last.index.0)
             .filter_map(|it| ledger.log(self.group).step(it));
         let entries = Vec::from_iter(steps.map(|it| it.entry.clone()));
-        let blank = entries.iter().find(|it| it.body == Body::Blank).map(|it| it.id.index);
+        // A client may have deleted all keys since an earlier one.
+        let blank = entries.iter().rfind(|it| it.body == Body::Blank).map(|it| it.id.index);
         let extra = Command::KvPut { key: FORGED_KEY.into(), value: "1".into() }.encode(None)?;
         let file = altered_store(&entries, blank.unwrap_or_default(), &extra, options)?;
         self.overwrite(STORE_FILE, &file)

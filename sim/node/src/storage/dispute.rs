@@ -78,6 +78,12 @@ impl<'a> Dispute<'a> {
 
     async fn begin(&self) -> Result<(), Failure> {
         let world = self.world;
+        // The forged key replaces the first entry of the last term, which no delete may follow.
+        let mut leaders = [self.witnesses[0], self.victim.machine];
+        leaders.rotate_left(self.victim.slot.draw("leader") % 2);
+        for leader in leaders {
+            Command::Lead(leader.name.clone()).repeat(world).await;
+        }
         sleep(COMPARISON).await;
         self.absent.iter().for_each(|machine| keep_down(world, machine));
         for _ in 0..self.victim.slot.pick("missed", &[1, MISSED_WRITES, MISSED_WRITES]) {
