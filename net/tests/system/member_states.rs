@@ -164,7 +164,8 @@ async fn no_state_of_one_member_fails_a_request_or_repeats_a_write() {
         done(&cli(&["kv", "put", state, "cli"]));
         assert_eq!(done(&cli(&["kv", "get", state, "--linearizable"])).trim(), "cli");
         let status = stdout(&cli(&["status", "--json"]));
-        assert!(status.starts_with(r#"{"leader":"n1""#), "{status}");
+        let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+        assert_eq!(status["leader"], "n1", "{status}");
 
         let stored = Grpc::connect(trio.port).await.ok("KV/Range", pb(state)).await;
         let version = stored.get(range::KVS).int(kv::VERSION);
