@@ -187,6 +187,14 @@ pub enum Message {
         /// Every member that can still catch up from the log has stored the entries up to here.
         through: Index,
     },
+    /// Response to an inquiry about a [`Message::Forward`] whose command the leader has committed but
+    /// not applied. The sender can then take the result from its own state machine.
+    ForwardCommitted {
+        /// The sender's ticket.
+        ticket: Ticket,
+        /// The command's entry.
+        at: LogId,
+    },
 }
 
 /// The highest index, term, log time or length accepted from a peer. No real cluster reaches it. A
@@ -230,6 +238,7 @@ impl Message {
             | Self::SnapshotAck { .. }
             | Self::Forward { .. }
             | Self::ForwardReply { .. }
+            | Self::ForwardCommitted { .. }
             | Self::ReadIndex { .. }
             | Self::ReadIndexReply { .. }
             | Self::Confirm { .. }

@@ -344,6 +344,10 @@ enum Head {
     Replicated {
         through: Index,
     },
+    ForwardCommitted {
+        ticket: Ticket,
+        at: LogId,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -474,6 +478,7 @@ fn head_of(message: &Message) -> Result<Head, FrameError> {
         }
         Message::ConfirmReply { ticket, ref result } => confirm_reply_head(ticket, result)?,
         Message::Replicated { through } => Head::Replicated { through },
+        Message::ForwardCommitted { ticket, at } => Head::ForwardCommitted { ticket, at },
         Message::Repair { ask, wants } => Head::Repair { ask, wants: repair::checked(wants)? },
         Message::RepairReply { ask, ref entries } => {
             Head::RepairReply { ask, entries: repair::heads(entries)? }
@@ -594,6 +599,7 @@ fn from_head(head: Head, rest: &mut Bytes) -> Result<Message, FrameError> {
             Message::ConfirmReply { ticket, result: Err(why) }
         }
         Head::Replicated { through } => Message::Replicated { through },
+        Head::ForwardCommitted { ticket, at } => Message::ForwardCommitted { ticket, at },
         Head::Repair { ask, wants } => Message::Repair { ask, wants: repair::checked(wants)? },
         Head::RepairReply { ask, entries } => {
             Message::RepairReply { ask, entries: repair::entries(entries, rest)? }

@@ -190,6 +190,10 @@ fn confirmations() -> Vec<(Message, &'static str)> {
             Message::ForwardReply { ticket, outcome: Outcome::NotCommitted(Refusal::NotVoter) },
             "14000000090000000b000000000000000200000008000000",
         ),
+        (
+            Message::ForwardCommitted { ticket, at: LogId::new(2, 9) },
+            "1c000000110000000b0000000000000002000000000000000900000000000000",
+        ),
     ]
 }
 

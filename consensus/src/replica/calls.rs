@@ -14,6 +14,7 @@ use super::Replica;
 use super::confirm::{Query, QueryStep, confirm_result};
 use super::inquiry::Inquiries;
 use super::io::{Call, ReplicaEffect};
+use super::own_replies::OwnReplies;
 use crate::event::RoleKind;
 use crate::fault::Refusal;
 use crate::io::Input;
@@ -157,6 +158,10 @@ pub(super) struct Calls {
     appended: BTreeMap<(Index, Term), u64>,
     await_apply: BTreeSet<(Index, u64)>,
     forwarded: BTreeMap<Bytes, u64>,
+    /// The forwarded writes whose commands are not unique.
+    forwarded_plain: BTreeSet<u64>,
+    /// The replies of the local state machine while there are such writes.
+    own_replies: OwnReplies,
     /// Calls that try again or inquire when a leader appears, or at `retry_at`.
     await_leader: BTreeSet<u64>,
     retry_at: Option<Micros>,
@@ -166,6 +171,8 @@ pub(super) struct Calls {
     changing: BTreeSet<u64>,
     /// The pending reads of peers.
     pub(super) peer_reads: BTreeSet<(MemberId, Ticket)>,
+    /// The entries of the pending writes of peers.
+    pub(super) peer_writes: BTreeMap<(MemberId, Ticket), LogId>,
     bytes: usize,
     /// The commit index up to which `appended` has been checked for overwritten entries.
     checked_through: Index,
@@ -180,11 +187,14 @@ impl Calls {
             appended: BTreeMap::new(),
             await_apply: BTreeSet::new(),
             forwarded: BTreeMap::new(),
+            forwarded_plain: BTreeSet::new(),
+            own_replies: OwnReplies::default(),
             await_leader: BTreeSet::new(),
             retry_at: None,
             answerable: BTreeSet::new(),
             changing: BTreeSet::new(),
             peer_reads: BTreeSet::new(),
+            peer_writes: BTreeMap::new(),
             bytes: 0,
             checked_through: Index(0),
         }
@@ -233,7 +243,10 @@ impl Calls {
             IndexedBy::AwaitsLeader => drop(self.await_leader.insert(id)),
             IndexedBy::Forwarded(unique) => {
                 self.await_leader.insert(id);
-                self.forwarded.extend(unique.map(|command| (command, id)));
+                match unique {
+                    Some(command) => drop(self.forwarded.insert(command, id)),
+                    None => drop(self.forwarded_plain.insert(id)),
+                }
             }
             IndexedBy::Answerable => drop(self.answerable.insert(id)),
             IndexedBy::Changing => drop(self.changing.insert(id)),
@@ -255,8 +268,9 @@ impl Calls {
             IndexedBy::AwaitsLeader => drop(self.await_leader.remove(&id)),
             IndexedBy::Forwarded(unique) => {
                 self.await_leader.remove(&id);
-                if let Some(command) = unique {
-                    self.forwarded.remove(&command);
+                match unique {
+                    Some(command) => drop(self.forwarded.remove(&command)),
+                    None => drop(self.forwarded_plain.remove(&id)),
                 }
             }
             IndexedBy::Answerable => drop(self.answerable.remove(&id)),
@@ -326,9 +340,30 @@ impl Calls {
         self.changing.iter().copied().collect()
     }
 
+    /// Returns the waiters for leadership transfers, with their targets.
+    pub(super) fn transfers(&self) -> Vec<(u64, MemberId)> {
+        let transfers = self.waiters.iter().filter_map(|(id, waiter)| match waiter.state {
+            CallState::Transfer(to) => Some((*id, to)),
+            _ => None,
+        });
+        transfers.collect()
+    }
+
     /// True if entries must be reported as they are applied.
     pub(super) fn any_forwarded(&self) -> bool {
         !self.forwarded.is_empty()
+    }
+
+    /// Keeps the replies that may belong to a forwarded write whose entry is not known yet.
+    fn keep_own_replies(&mut self, replies: &[(Index, Bytes)]) {
+        match self.forwarded_plain.is_empty() {
+            true => self.own_replies = OwnReplies::default(),
+            false => self.own_replies.extend(replies),
+        }
+    }
+
+    pub(super) fn own_reply(&self, index: Index) -> Option<Bytes> {
+        self.own_replies.get(index)
     }
 
     /// Returns the waiter that forwarded this unique command.
@@ -354,6 +389,7 @@ impl Calls {
         for id in std::mem::take(&mut self.forwarded).into_values() {
             if let Some(waiter) = self.waiters.get_mut(&id) {
                 waiter.unique = false;
+                self.forwarded_plain.insert(id);
             }
         }
     }
@@ -395,7 +431,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
                 };
                 self.send(to, Message::ReadIndexReply { ticket, result }, SendLane::Urgent);
             }
-            (Origin::Peer(to, ticket), _) => self.respond_to_forward(to, ticket, outcome),
+            (Origin::Peer(to, ticket), _) => {
+                self.calls.peer_writes.remove(&(to, ticket));
+                self.respond_to_forward(to, ticket, outcome);
+            }
         }
     }
 
@@ -488,55 +527,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         });
     }
 
-    /// Starts a leadership transfer (dissertation 3.10). The call completes on a leader change.
-    fn begin_transfer(&mut self, id: u64, to: MemberId, is_leader: bool) {
-        if self.core.leader() == Some(to) {
-            let applied = self.apply.applied.last.index;
-            return self.complete(id, Outcome::Ready { applied, age: 0 });
-        }
-        if !is_leader {
-            let hint = self.core.leader();
-            return self.complete(id, Outcome::NotCommitted(Refusal::NotLeader { hint }));
-        }
-        if !self.core.membership().1.voters.contains(&to) {
-            return self.complete(id, Outcome::NotCommitted(Refusal::NotVoter));
-        }
-        if self.core.would_transfer_back(to) {
-            return self.complete(id, Outcome::NotCommitted(Refusal::DiskFull));
-        }
-        if self.core.transfer_target().is_some_and(|target| target != to) {
-            return self.complete(id, Outcome::NotCommitted(Refusal::Busy));
-        }
-        self.feed(Input::Transfer { to });
-    }
-
     /// Updates pending calls after the leader changed or was lost. Reads have no effect, so those
     /// in flight are sent again. Forwarded writes are not, because they could then apply twice.
     pub(super) fn on_leader_change(&mut self) {
         self.retry_waiting(true);
         self.shorten_change_timeouts();
         self.shorten_forward_timeouts();
-        let leader = self.core.leader();
-        let transfers: Vec<(u64, MemberId)> = self
-            .calls
-            .waiters
-            .iter()
-            .filter_map(|(id, w)| match w.state {
-                CallState::Transfer(to) => Some((*id, to)),
-                _ => None,
-            })
-            .collect();
-        for (id, to) in transfers {
-            if leader == Some(to) {
-                let applied = self.apply.applied.last.index;
-                self.complete(id, Outcome::Ready { applied, age: 0 });
-            } else if leader.is_some_and(|leader| leader != self.core.member()) {
-                self.complete(id, Outcome::NotCommitted(Refusal::LostLeadership));
-            } else if leader.is_some() && self.core.transfer_target() != Some(to) {
-                // This member is still the leader, because the transfer timed out.
-                self.complete(id, Outcome::NotCommitted(Refusal::Busy));
-            }
-        }
+        self.complete_transfers();
     }
 
     /// Shortens the timeout of writes that were forwarded to a former leader. That member responds
@@ -590,6 +587,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Records the entry that the core appended for a command.
     pub(super) fn on_accepted(&mut self, ticket: Ticket, at: LogId) {
+        if let Some(Origin::Peer(from, theirs)) = self.calls.get(ticket.0).map(|w| w.origin) {
+            self.calls.peer_writes.insert((from, theirs), at);
+        }
         self.calls.advance(ticket.0, CallState::Appended(at));
     }
 
@@ -653,6 +653,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     pub(super) fn complete_applied(&mut self, replies: Vec<(Index, Bytes)>) {
         let through = self.apply.applied.last.index;
         self.apply.floor = self.apply.floor.max(through);
+        self.calls.keep_own_replies(&replies);
         for (index, result) in replies {
             self.calls.prefer_own_reply(index, &result);
             let call = self.calls.appended.range((index, Term(0))..=(index, Term(u64::MAX))).next();

@@ -7,12 +7,15 @@
 //! | the receiver | responds | the sender |
 //! |---|---|---|
 //! | still leads the term, and gets the inquiry first | `Deadline` | forwards the command under a new ticket |
-//! | is working on the command | nothing | waits |
+//! | has not committed the command | nothing | waits |
+//! | has committed it, but not applied it | its entry | takes the result from its own state machine |
 //! | has responded to the command | the same again | completes the call or retries it |
 //! | no longer leads the term, and does not know the ticket | `NotLeader` | waits |
 //!
 //! Invariant (at most once): a command is forwarded again only after the process that was to append
 //! it has used up its ticket. A restarted process never leads the same term again.
+//!
+//! A leader with a slow disk or state machine therefore does not delay the writes of a quicker follower.
 //!
 //! The first inquiry leaves if there is no response within 50 to 100 ms. The sender repeats it at
 //! growing intervals of up to half a second. The leader keeps the newest 1 MiB of responses for
@@ -31,7 +34,7 @@ use super::calls::{CallState, LEADER_RETRY, ticket};
 use crate::fault::Refusal;
 use crate::message::{Message, Outcome, SendLane};
 use crate::traits::{LogStore, StateMachine};
-use crate::types::{MemberId, Micros, Ticket};
+use crate::types::{LogId, MemberId, Micros, Ticket};
 use bytes::Bytes;
 
 /// The longest pause between two inquiries about a call.
@@ -87,7 +90,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Responds to a ticket again, if its outcome is still known.
     pub(super) fn repeat_response(&mut self, to: MemberId, ticket: Ticket) {
         let outcome = match self.seen.outcome(to, ticket) {
-            None => return,
+            None => return self.report_commit(to, ticket),
             // The command itself was rejected. The sender trusts only this reason after an inquiry.
             Some(Outcome::NotCommitted(Refusal::NotLeader { .. })) => {
                 Outcome::NotCommitted(Refusal::Deadline)
@@ -95,5 +98,22 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             Some(outcome) => outcome.clone(),
         };
         self.send_forward_reply(to, ticket, outcome);
+    }
+
+    /// Names the entry of a peer's pending write.
+    ///
+    /// Invariant (State Machine Safety): that entry is committed, so the peer applies no other at its index.
+    fn report_commit(&mut self, to: MemberId, ticket: Ticket) {
+        let Some(&at) = self.calls.peer_writes.get(&(to, ticket)) else { return };
+        if at.index <= self.core.commit() && self.core.term_at(at.index) == Some(at.term) {
+            self.send(to, Message::ForwardCommitted { ticket, at }, SendLane::Urgent);
+        }
+    }
+
+    /// Completes a forwarded write with the local reply to its entry. Without one, it keeps inquiring.
+    pub(super) fn on_forward_committed(&mut self, from: MemberId, ticket: Ticket, at: LogId) {
+        if let Some(result) = self.calls.own_reply(at.index) {
+            self.on_forward_reply(from, ticket, Outcome::Committed { at, result });
+        }
     }
 }

@@ -105,3 +105,31 @@ fn slow_commit_does_not_repeat_the_command() {
     assert_eq!(world.intercepted, []);
     assert!(world.stats.get("repeated-forward") < 20, "{:?}", world.stats);
 }
+
+#[test]
+fn write_does_not_wait_for_the_state_machine_of_the_leader() {
+    for value in VALUES {
+        let mut world = cluster(3);
+        let leader = world.leader().expect("there is a leader");
+        world.members[leader].machine.fail_writes(u32::MAX);
+        world.submit((leader + 1) % 3, Some(value), 10 * SECOND);
+        advance(&mut world, 200 * MS);
+        assert_eq!((world.leader(), &world.acked[..]), (Some(leader), &[value][..]));
+    }
+}
+
+/// A later leader could still put another entry at its index.
+#[test]
+fn uncommitted_entry_is_not_reported_as_committed() {
+    let mut world = cluster(3);
+    let leader = world.leader().expect("there is a leader");
+    world.intercept = Some(|message| {
+        matches!(message, Message::ForwardCommitted { .. })
+            || matches!(message, Message::Append { entries, .. } if !entries.is_empty())
+    });
+    world.submit((leader + 1) % 3, Some(VALUES[0]), 10 * SECOND);
+    advance(&mut world, 250 * MS);
+    assert!(world.stats.get("repeated-forward") > 0, "{:?}", world.stats);
+    let is_report = |message: &Message| matches!(message, Message::ForwardCommitted { .. });
+    assert!(!world.intercepted.iter().any(|(.., message)| is_report(message)));
+}

@@ -122,7 +122,8 @@ fn describe_other(
         Message::Forward { command, .. } => {
             ("Forwarded request", None, fields!("command": recording.command(command)))
         }
-        Message::ForwardReply { outcome: Outcome::Committed { at, .. }, .. } => {
+        Message::ForwardReply { outcome: Outcome::Committed { at, .. }, .. }
+        | Message::ForwardCommitted { at, .. } => {
             ("Forwarded request", Some(true), fields!("committed entry": entry(*at)))
         }
         Message::ForwardReply {

@@ -117,6 +117,7 @@ fn message(message: &Message, labels: &Labels) -> (&'static str, String) {
             ("ConfirmReply", format!("{ticket} {what}"))
         }
         Message::Replicated { through } => ("Replicated", format!("through {through}")),
+        Message::ForwardCommitted { ticket, at } => ("ForwardCommitted", format!("{ticket} {at}")),
         Message::Repair { ask, wants } => ("Repair", listed(*ask, wants, |want| want.index)),
         Message::RepairReply { ask, entries } => ("RepairReply", listed(*ask, entries, |e| e.id)),
     }

@@ -275,7 +275,7 @@ impl<S: Subject> WorldOf<S> {
 
     /// Builds the call for one attempt. Half of the writes carry a unique request id.
     fn new_call(&mut self, client: usize, node: usize) -> Result<Option<Call>, Violation> {
-        let unique = self.choices.chance("unique", 500) || self.lasting.needs_unique_writes();
+        let unique = self.choices.chance("unique", 500);
         let request = u128::from(self.choices.bits("request")) << 64 | u128::from(self.next_ticket);
         let call = S::new_call(self, client, node, request, unique)?;
         if let (Some(Call::Barrier), Some(work)) = (&call, &mut self.clients.all[client].work) {

@@ -6,8 +6,7 @@
 //! either order. Clients call only the members of the fastest majority.
 //!
 //! Once the faults have ended and the cluster has converged, the phase runs again without any
-//! fault. The leader dies a few seconds later, and the bound then allows for no delay. Until then the
-//! ended delays still count, because a transfer that began under them blocks writes until its deadline.
+//! fault. The leader dies a few seconds later, and the bound then allows for no delay.
 
 use super::slowness::Slowness;
 use super::{Phase, Subject, WorldOf};
@@ -121,11 +120,6 @@ impl LastingFaults {
 
     pub(super) fn may_call(&self, node: usize) -> bool {
         self.is_served_by.get(node).is_none_or(|serves| *serves)
-    }
-
-    /// True if a leader may be slow to apply. Only a unique write completes without its response.
-    pub(super) fn needs_unique_writes(&self) -> bool {
-        self.members.iter().any(|it| it.slowness.sync + it.slowness.apply > 0)
     }
 }
 
@@ -352,10 +346,6 @@ impl<S: Subject> WorldOf<S> {
                     self.nodes[leader].kept_down = true;
                     let power = self.choices.chance("power", 500);
                     self.crash(leader, power);
-                    if self.lasting.round == Round::Aftermath {
-                        self.lasting.delays.expire();
-                        self.progress.moved(self.now);
-                    }
                     self.find_fastest_majority();
                 }
             }
@@ -379,6 +369,5 @@ impl<S: Subject> WorldOf<S> {
         self.heal();
         // Jobs and messages keep the delays with which they have started.
         self.progress.moved(self.now + ended.stage_length());
-        self.lasting.delays = ended.delays;
     }
 }

@@ -321,7 +321,7 @@ pub(super) fn kind(message: &Message) -> &'static str {
         Message::SnapshotChunk { .. } => "snapshot-chunk",
         Message::SnapshotAck { .. } => "snapshot-ack",
         Message::Forward { .. } => "forward",
-        Message::ForwardReply { .. } => "forward-reply",
+        Message::ForwardReply { .. } | Message::ForwardCommitted { .. } => "forward-reply",
         _ => "read-index",
     }
 }

@@ -57,6 +57,9 @@ impl<M: StateMachine> Runner<M> {
             Message::ForwardReply { ticket, outcome } => {
                 Message::ForwardReply { ticket, outcome: self.withhold_disputed(outcome) }
             }
+            Message::ForwardCommitted { ticket, .. } => {
+                Message::ForwardReply { ticket, outcome: Outcome::Unknown(Refusal::Disputed) }
+            }
             Message::ConfirmReply { ticket, result } => {
                 Message::ConfirmReply { ticket, result: result.and(Err(Refusal::Disputed)) }
             }
