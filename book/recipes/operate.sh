@@ -227,6 +227,7 @@ Back up with etcdctl|
 Former members are expected|needs a lost disk; see net/tests/recovery.rs
 What clients see after a restore|
 Single steps|
+Which clusters supply copies|
 Trace requests|needs a collector; see net/tests/system/traces.rs
 Troubleshooting|
 Cluster problems|
