@@ -194,11 +194,9 @@ function drawRuns(node) {
 function scaleOfCharts() {
   let low = Infinity, high = 0;
   for (const node of layout.lanes) {
-    const list = runs[node], from = Math.max(0, lower(list, view.from, atOf) - 1), to = lower(list, view.to, atOf);
-    const stride = Math.max(1, Math.floor((to - from) / 400));
-    for (let n = from; n <= to; n += stride) {
-      const run = list[Math.min(n, to, list.length - 1)];
-      if (run && run.state.up && run.at <= view.to) {
+    const list = runs[node], from = Math.max(0, lower(list, view.from, atOf) - 1), to = lower(list, view.to + 1e-3, atOf);
+    for (const run of list.slice(from, to)) {
+      if (run.state.up) {
         low = Math.min(low, run.state.applied, run.state.commit); high = Math.max(high, run.state.last, run.state.commit);
       }
     }
@@ -207,6 +205,19 @@ function scaleOfCharts() {
 }
 const MARKS = [["last", "last", [2, 2], 1], ["durable", "durable", [], 1.2], ["applied", "applied", [1, 2], 1.6], ["committed", "commit", [], 1.8]];
 let chartScale = [0, 1], chartOf = "", labels = [];
+// The steps of one index of a node in view: {x, value}, with null while the node is down. Rises within half a pixel become one step.
+function stepsOf(node, field) {
+  const list = runs[node], steps = [];
+  for (let n = Math.max(0, lower(list, view.from, atOf) - 1); n < list.length && list[n].at <= view.to; n += 1) {
+    const { at, state } = list[n], previous = steps.at(-1);
+    const x = Math.round(2 * clampX(xOf(at))) / 2, value = state.up ? state[field] : null;
+    if (value === previous?.value) continue;
+    const continuesRise = previous?.x === x && previous.isRise && value > previous.value;
+    if (continuesRise) previous.value = value;
+    else steps.push({ x, value, isRise: value > (previous?.value ?? Infinity) });
+  }
+  return steps;
+}
 function drawChart(node) {
   const top = layout.y.get(node) + layout.band + layout.bandHeight + 6, bottom = layout.y.get(node) + layout.each - 14;
   if (bottom - top < 14) return;
@@ -216,24 +227,17 @@ function drawChart(node) {
   if (bottom - top > 34) {
     labels.push([node, high, top + 4], [node, low, bottom - 2]);
   }
-  const list = runs[node], yOf = value => bottom - Math.max(0, Math.min(1, (value - low) / (high - low))) * (bottom - top);
-  const from = Math.max(0, lower(list, view.from, atOf) - 1);
+  const yOf = value => bottom - Math.max(0, Math.min(1, (value - low) / (high - low))) * (bottom - top);
   for (const [name, field, dash, thick] of MARKS) {
     pen.strokeStyle = colour[name]; pen.lineWidth = thick; pen.setLineDash(dash); pen.beginPath();
-    let level = null, lastPixel = -9;
-    for (let n = from; n < list.length; n += 1) {
-      const run = list[n], x = clampX(xOf(run.at));
-      if (run.at > view.to) break;
-      if (!run.state.up) { if (level !== null) pen.lineTo(x, yOf(level)); level = null; continue; }
-      const value = run.state[field];
-      if (value === level) continue;
-      if (level === null) pen.moveTo(x, yOf(value));
-      else if (x - lastPixel >= 0.5 || value < level) { pen.lineTo(x, yOf(level)); pen.lineTo(x, yOf(value)); }
-      else continue;
-      level = value; lastPixel = x;
+    let level = null;
+    for (const { x, value } of stepsOf(node, field)) {
+      if (level !== null) pen.lineTo(x, yOf(level));
+      if (value !== null && level === null) pen.moveTo(x, yOf(value));
+      else if (value !== null) pen.lineTo(x, yOf(value));
+      level = value;
     }
-    const end = list.length ? runs[node][list.length - 1] : null;
-    if (level !== null && end) pen.lineTo(clampX(xOf(Math.min(last, view.to))), yOf(level));
+    if (level !== null) pen.lineTo(clampX(xOf(Math.min(last, view.to))), yOf(level));
     pen.stroke();
   }
   pen.setLineDash([]);
@@ -282,31 +286,16 @@ function drawSpans() {
 // A cut is a dashed line at the edge of the lanes it parts.
 function drawCuts() {
   if (filter.kinds.has("Faults/cut")) return;
-  const per = new Map();
-  for (const cut of cuts) {
-    if (cut.from > view.to) break;
-    if (Math.min(cut.to, last) < view.from || !layout.y.has(cut.a) || !layout.y.has(cut.b)) continue;
-    for (const [node, other, out] of [[cut.a, cut.b, true], [cut.b, cut.a, false]]) {
-      const key = node + "/" + cut.item + "/" + cut.to;
-      const entry = per.get(key) || { node, from: cut.from, to: cut.to, item: cut.item, out: new Set(), into: new Set() };
-      (out ? entry.out : entry.into).add(other);
-      per.set(key, entry);
-    }
-  }
-  const rows = new Map();
   pen.setLineDash([5, 3]); pen.lineWidth = 1.5; pen.strokeStyle = colour.cut;
-  for (const entry of per.values()) {
-    const a = clampX(xOf(entry.from)), b = clampX(xOf(Math.min(entry.to, last)));
-    const taken = (rows.get(entry.node) || []).filter(end => end > a).length;
-    rows.set(entry.node, [...(rows.get(entry.node) || []), b]);
-    const y = layout.y.get(entry.node) + layout.band + layout.bandHeight + 3 + Math.min(2, taken) * 3;
-    pen.beginPath(); pen.moveTo(a, y); pen.lineTo(Math.max(b, a + 2), y); pen.stroke();
-    const names = list => [...list].map(nodeName).join(" ");
-    const whole = [...entry.out].every(n => entry.into.has(n)) && entry.out.size === entry.into.size;
-    const label = whole ? "cut from " + names(entry.out) : (entry.out.size ? "cannot reach " + names(entry.out) : "cannot hear " + names(entry.into));
-    pen.font = font(10, 500);
-    if (taken === 0 && pen.measureText(label).width < b - a - 10) words(label, a + 4, y + 8, colour.cut, 10, 500);
-    picks.push({ rect: [a, y - 3, Math.max(4, b - a), 7], item: entry.item, weak: true });
+  for (const node of layout.lanes) {
+    const y = layout.y.get(node) + layout.band + layout.bandHeight + 3;
+    for (const { from, to, label, item } of isolations[node]) {
+      if (from > view.to || to < view.from) continue;
+      const a = clampX(xOf(from)), b = clampX(xOf(to));
+      pen.beginPath(); pen.moveTo(a, y); pen.lineTo(Math.max(b, a + 2), y); pen.stroke();
+      words(fitting(label, b - a - 10, 10, 500), a + 4, y + 8, colour.cut, 10, 500);
+      picks.push({ rect: [a, y - 3, Math.max(4, b - a), 7], item, weak: true });
+    }
   }
   pen.setLineDash([]);
 }

@@ -131,6 +131,26 @@ function index() {
 index();
 for (const op of ops) if (op.client < 0) op.client = null;
 
+// Names every peer that these cuts part from a node.
+function describeCuts(node, active) {
+  const isCut = (a, b) => active.some(cut => cut.a === a && cut.b === b);
+  const phrase = (words, out, into) => {
+    const peers = nodes.filter((_, peer) => isCut(node, peer) === out && isCut(peer, node) === into);
+    return peers.length ? [words + " " + peers.join(" ")] : [];
+  };
+  return [...phrase("cut from", true, true), ...phrase("cannot reach", true, false), ...phrase("cannot hear", false, true)].join("; ");
+}
+// The spans in which the cut links of a node stay the same: {from, to, label, item}.
+function isolationsOf(node) {
+  const own = cuts.filter(cut => cut.a === node || cut.b === node);
+  const times = [...new Set(own.flatMap(cut => [cut.from, Math.min(cut.to, last)]))].sort((a, b) => a - b);
+  return times.slice(0, -1).flatMap((from, n) => {
+    const active = own.filter(cut => cut.from <= from && from < cut.to);
+    return active.length ? [{ from, to: times[n + 1], label: describeCuts(node, active), item: active.at(-1).item }] : [];
+  });
+}
+const isolations = nodes.map((_, node) => isolationsOf(node));
+
 const sent = [...messages.values()];
 const latencies = sent.filter(m => m.end !== null).map(m => m.end - m.at).sort((a, b) => a - b);
 const typical = latencies.length ? latencies[latencies.length >> 1] : 200;
@@ -216,7 +236,9 @@ function linkText(x) {
   }
   return words.join(", ");
 }
-const haystack = item => ((item.node >= 0 ? nodeName(item.node) + " " : "") + sentence(item) + " " + item.kind + " " + item.cls).toLowerCase();
+// The text of a decision names its act, such as "remove" or "discard", and each of them deletes data.
+const synonyms = item => item.cls === "guard" ? " delete deletion" : "";
+const haystack = item => ((item.node >= 0 ? nodeName(item.node) + " " : "") + sentence(item) + " " + item.kind + " " + item.cls + synonyms(item)).toLowerCase();
 let found = null; // Uint8Array of matching items, or null if nothing is searched for
 let foundCount = 0;
 function search(words) {

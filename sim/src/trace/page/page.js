@@ -124,7 +124,7 @@ function linked(item) {
 function consequences(item) {
   const rows = [];
   if (item.node < 0) return rows;
-  for (let n = item.i + 1; n < items.length && items[n].at === item.at && rows.length < 40; n += 1) if (items[n].cause === item.i) rows.push(line(items[n]));
+  for (let n = item.i + 1; n < items.length && items[n].at === item.at; n += 1) if (items[n].cause === item.i) rows.push(line(items[n]));
   return rows;
 }
 function around(item) {
@@ -284,7 +284,7 @@ function hover(event) {
   canvas.style.cursor = i >= 0 ? "pointer" : "";
   if (i < 0) { tip.hidden = true; return; }
   const item = items[i];
-  tip.replaceChildren(make("b", {}, seconds(item.at) + (item.node >= 0 ? " " + nodeName(item.node) : "")), " " + sentence(item).slice(0, 260));
+  tip.replaceChildren(make("b", {}, seconds(item.at) + (item.node >= 0 ? " " + nodeName(item.node) : "")), " " + sentence(item).replace(/^(.{260}).+/s, "$1\u2026"));
   tip.hidden = false;
   const stage = $("stage").getBoundingClientRect(), left = event.clientX - stage.left, top = event.clientY - stage.top;
   tip.style.left = Math.max(4, Math.min(stage.width - tip.offsetWidth - 6, left + 14)) + "px";
