@@ -29,6 +29,46 @@ fn a_forced_timeout_starts_a_pre_vote_that_the_others_reject() {
     assert_eq!(last_look(&events, 0)["role"], "leader");
 }
 
+fn has_note(events: &[Value], text: &str) -> bool {
+    events.iter().any(|it| it["text"].as_str().is_some_and(|note| note.contains(text)))
+}
+
+#[test]
+fn moves_say_what_became_of_them() {
+    use Action::*;
+    let cyrillic = "\u{436}".repeat(64);
+    let cases: [(&[_], _); 7] = [
+        (&[(500, Cut, 0, "n3")], "n1 loses its link to n3."),
+        (&[(500, Put, 0, &cyrillic)], "is committed at index 3"),
+        (&[(500, Put, 0, "k"), (500, PowerLoss, 0, "")], "cannot tell whether \"put k="),
+        (&[(500, Read, 1, "k"), (500, Kill, 1, "")], "stops before it responds to a linearizable"),
+        (&[(500, CreateTopic, 0, "t"), (500, Wipe, 0, "")], "whether \"create topic t\" succeeded"),
+        (&[(500, Remove, 3, "")], "n4 is not a voter"),
+        (&[(500, Kill, 3, ""), (500, Add, 3, ""), (600, Remove, 2, "")], "waits, because n4 has"),
+    ];
+    for (moves, text) in cases {
+        assert!(has_note(&events(&plan("on", 1_500, moves)), text), "{text}");
+    }
+}
+
+#[test]
+fn a_wiped_voter_stays_in_the_quorum_until_it_is_added() {
+    use Action::*;
+    let moves =
+        [(500, FillDisk, 1, ""), (500, Wipe, 1, ""), (600, Add, 3, ""), (2_000, Add, 1, "")];
+    let before = events(&plan("on", 2_000, &moves[..3]));
+    assert_eq!(last_look(&before, 1)["role"], "wiped");
+    assert_eq!(last_look(&before, 0)["quorums"], json!([[0, 1, 2, 3]]));
+    assert_eq!(last_look(&events(&plan("on", 3_500, &moves)), 1)["voter"], true);
+}
+
+#[test]
+fn a_node_that_is_added_during_its_removal_keeps_its_disk() {
+    let moves = [(550, Action::Remove, 2, ""), (601, Action::Add, 2, "")];
+    let events = events(&plan("on", 1_500, &moves));
+    assert!(has_note(&events, "n3 was removed first") && !has_note(&events, "empty disk"));
+}
+
 #[test]
 fn invalid_requests_are_rejected_with_their_cause() {
     let rejected = |path: &str, body: &str, cause: &str| {
@@ -40,7 +80,7 @@ fn invalid_requests_are_rejected_with_their_cause() {
     save(plan("on", 301_000, &[]), "300 virtual seconds");
     save(plan("on", 1, &[(2, Action::Kill, 0, "")]), "order of their times");
     save(plan("on", 1, &[(1, Action::Kill, 5, "")]), "n1, n2");
-    save(plan("on", 1, &[(1, Action::Put, 0, &"k".repeat(65))]), "64 bytes");
+    save(plan("on", 1, &[(1, Action::Put, 0, &"k".repeat(65))]), "64 characters");
     save(plan("on", 1, &[(1, Action::Kill, 0, ""); 501]), "500 moves");
     rejected("/events", "{", "invalid");
     rejected("/open", "holdfast-tape 1\nprofile default\n", "not saved by the playground");

@@ -1,4 +1,6 @@
-//! Writes and reads of keys. A read is stale if it misses a write that was acknowledged before it began.
+//! The requests of clients, each of which gets an outcome.
+//!
+//! A read is stale if it misses a write that was acknowledged before it began.
 
 use crate::check::{Verdict, Violation};
 use crate::trace::What;
@@ -13,6 +15,8 @@ use std::collections::BTreeMap;
 /// The kinds of the transitions that report the result of a read.
 pub(super) const READ: &str = "read";
 pub(super) const STALE_READ: &str = "stale-read";
+/// The kind of the transition that reports a request whose process has ended.
+pub(super) const UNANSWERED: &str = "unanswered";
 const TIMEOUT: Micros = 1_000_000;
 const MAX_AGE: Micros = 500_000;
 
@@ -36,7 +40,7 @@ impl Level {
     }
 }
 
-struct Read {
+pub(super) struct Read {
     node: usize,
     key: String,
     /// How the events name it.
@@ -46,43 +50,85 @@ struct Read {
     expected: Option<(Index, String)>,
 }
 
-enum Request {
-    Write { key: String, value: String },
+pub(super) enum Request {
+    Write {
+        key: String,
+        value: String,
+    },
     Read(Read),
+    /// Any other request, as the events name it.
+    Other(String),
+}
+
+struct Pending {
+    node: usize,
+    /// The generation of the process that got the request.
+    life: u64,
+    request: Request,
+}
+
+impl Pending {
+    fn has_ended(&self, ticket: Ticket, world: &World) -> bool {
+        world.outcome(ticket).is_some() || world.life(self.node) != self.life
+    }
+}
+
+impl Request {
+    /// Says what the client knows if the process ends without a response.
+    fn unanswered(&self) -> String {
+        let unknown = |request: &str| {
+            format!(
+                "stops before it responds, so the client cannot tell whether \"{request}\" succeeded"
+            )
+        };
+        match self {
+            Self::Write { key, value } => unknown(&format!("put {key}={value}")),
+            Self::Read(read) => format!("stops before it responds to {}", read.kind),
+            Self::Other(request) => unknown(request),
+        }
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Clients {
-    pending: BTreeMap<Ticket, Request>,
+    pending: BTreeMap<Ticket, Pending>,
     /// The index and value of each key's newest acknowledged write.
     acknowledged: BTreeMap<String, (Index, String)>,
     /// When the last completed read barrier began, by node and process generation.
     confirmed: BTreeMap<(usize, u64), Micros>,
 }
 
-/// Calls a replica, or says that it does not respond.
-pub(super) fn call(
-    world: &mut Script,
-    node: usize,
-    call: Call,
-) -> Result<Option<Ticket>, Violation> {
-    let ticket = world.call(node, call, TIMEOUT)?;
-    if ticket.is_none() {
-        world.tell(Some(node), "does not respond: it is down, frozen or not a member");
-    }
-    Ok(ticket)
-}
-
-pub(super) fn propose(
-    world: &mut Script,
-    node: usize,
-    command: &Command,
-) -> Result<Option<Ticket>, Violation> {
-    let command = command.encode(None).map_err(|e| Violation::new("codec", e.to_string()))?;
-    call(world, node, Call::Propose { command })
-}
-
 impl Clients {
+    /// Calls a replica, or says that it does not respond.
+    pub(super) fn call(
+        &mut self,
+        world: &mut Script,
+        node: usize,
+        call: Call,
+        request: Request,
+    ) -> Result<Option<Ticket>, Violation> {
+        let life = world.life(node);
+        let ticket = world.call(node, call, TIMEOUT)?;
+        match ticket {
+            Some(ticket) => drop(self.pending.insert(ticket, Pending { node, life, request })),
+            None => world.tell(Some(node), "does not respond: it is down, frozen or not a member"),
+        }
+        Ok(ticket)
+    }
+
+    /// `request` gets the description of the command.
+    pub(super) fn propose(
+        &mut self,
+        world: &mut Script,
+        node: usize,
+        command: &Command,
+        request: impl FnOnce(String) -> Request,
+    ) -> Result<Option<Ticket>, Violation> {
+        let command = command.encode(None).map_err(|e| Violation::new("codec", e.to_string()))?;
+        let text = world.trace.labels().map(|labels| labels.command(&command)).unwrap_or_default();
+        self.call(world, node, Call::Propose { command }, request(text))
+    }
+
     pub(super) fn write(
         &mut self,
         world: &mut Script,
@@ -91,9 +137,7 @@ impl Clients {
     ) -> Verdict {
         let (key, value) = (key.to_owned(), value.to_owned());
         let put = Command::KvPut { key: key.clone().into(), value: value.clone().into() };
-        let ticket = propose(world, node, &put)?;
-        self.pending.extend(ticket.map(|ticket| (ticket, Request::Write { key, value })));
-        Ok(())
+        self.propose(world, node, &put, |_| Request::Write { key, value }).map(drop)
     }
 
     pub(super) fn read(
@@ -115,20 +159,20 @@ impl Clients {
         let read = Read { node, key: key.to_owned(), kind, began, expected };
         if is_local && world.view(node).is_some() && !world.is_paused(node) {
             read.serve(world);
-        } else if let Some(ticket) = call(world, node, Call::Barrier)? {
-            self.pending.insert(ticket, Request::Read(read));
+        } else {
+            self.call(world, node, Call::Barrier, Request::Read(read))?;
         }
         Ok(())
     }
 
     /// True if [`Self::take_responses`] has work to do.
     pub(super) fn has_response(&self, world: &World) -> bool {
-        self.pending.keys().any(|ticket| world.outcome(*ticket).is_some())
+        self.pending.iter().any(|(ticket, pending)| pending.has_ended(*ticket, world))
     }
 
     pub(super) fn take_responses(&mut self, world: &mut Script) {
-        let done = self.pending.extract_if(.., |ticket, _| world.outcome(*ticket).is_some());
-        for (ticket, request) in done.collect::<Vec<_>>() {
+        let done = self.pending.extract_if(.., |ticket, pending| pending.has_ended(*ticket, world));
+        for (ticket, Pending { node, request, .. }) in done.collect::<Vec<_>>() {
             match (request, world.outcome(ticket).cloned()) {
                 (Request::Write { key, value }, Some(Outcome::Committed { at, .. })) => {
                     let newest = self.acknowledged.entry(key).or_default();
@@ -140,6 +184,9 @@ impl Clients {
                 }
                 (Request::Read(read), Some(Outcome::NotCommitted(why) | Outcome::Unknown(why))) => {
                     world.tell(Some(read.node), &format!("rejects {}: {why}", read.kind));
+                }
+                (request, None) => {
+                    world.note(Some(node), || What::life(UNANSWERED, request.unanswered()))
                 }
                 _ => {}
             }

@@ -6,6 +6,7 @@
 
 mod clients;
 mod events;
+mod members;
 mod messages;
 mod pages;
 mod plan;

@@ -5,18 +5,23 @@ use super::tours;
 const INDEX: &str = include_str!("page/index.html");
 const STYLE: &str = include_str!("page/style.css");
 /// The scripts are not modules, because a browser does not load those from `file://`.
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 10] = [
     ("timeline.js", include_str!("page/timeline.js")),
     ("ring.js", include_str!("page/ring.js")),
     ("view.js", include_str!("page/view.js")),
+    ("address.js", include_str!("page/address.js")),
     ("tours.js", include_str!("page/tours.js")),
     (SERVER_SCRIPT, include_str!("page/server.js")),
     ("controls.js", include_str!("page/controls.js")),
+    ("questions.js", include_str!("page/questions.js")),
+    ("storage.js", include_str!("page/storage.js")),
     ("play.js", include_str!("page/play.js")),
 ];
 const SERVER_SCRIPT: &str = "server.js";
 /// Replaces [`SERVER_SCRIPT`] in the static page.
 const BROWSER: &str = include_str!("page/browser.js");
+/// Only the static page is part of the book.
+const BOOK: &str = include_str!("page/book.js");
 const TOUR_LIST: &str = "list.js";
 
 /// Returns the media type and the content of a file, or `None` if there is none at this path.
@@ -49,7 +54,7 @@ pub fn static_tours() -> Result<Vec<(String, String)>, String> {
             &format!("<style>\n{STYLE}</style>"),
         )
         .replace(&tag(TOUR_LIST), &inline(&tours::list()))
-        .replace(&tag(SERVER_SCRIPT), &inline(BROWSER));
+        .replace(&tag(SERVER_SCRIPT), &(inline(BROWSER) + &inline(BOOK)));
     for (name, text) in SCRIPTS {
         index = index.replace(&tag(name), &inline(text));
     }

@@ -23,6 +23,7 @@ pub(super) const NODES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 pub(super) const SPARES: usize = 2;
 pub(super) const LONGEST: Micros = 300_000_000;
 const MOST_MOVES: usize = 500;
+/// In characters, as the fields of the page count them.
 const LONGEST_TEXT: usize = 64;
 
 /// Something that a person does to a node.
@@ -70,7 +71,6 @@ impl Action {
     pub(super) const fn narration(self) -> Option<&'static str> {
         match self {
             Self::Isolate => Some("is cut off from all other nodes"),
-            Self::Cut => Some("loses its link to one peer"),
             Self::Mute => Some("can receive messages, but not send any"),
             Self::Heal => Some("has all of its links again"),
             _ => None,
@@ -125,8 +125,10 @@ impl Plan {
             "the moves must be in the order of their times, and none after `until`".to_owned()
         } else if moves().any(|it| it.node >= NODES.len()) {
             format!("the nodes are {}", NODES.join(", "))
-        } else if moves().any(|it| it.name.len().max(it.value.len()) > LONGEST_TEXT) {
-            format!("a name or value has at most {LONGEST_TEXT} bytes here; shorten it")
+        } else if moves()
+            .any(|it| it.name.chars().count().max(it.value.chars().count()) > LONGEST_TEXT)
+        {
+            format!("a name or value has at most {LONGEST_TEXT} characters here; shorten it")
         } else {
             return Ok(());
         };

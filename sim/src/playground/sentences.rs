@@ -1,7 +1,7 @@
 //! Words a transition as a sentence for someone who has not read the Raft paper.
 
-use super::clients::{READ, STALE_READ};
-use crate::trace::{Decision, Item, Recording, Source, Standing, What, figure};
+use super::clients::{READ, STALE_READ, UNANSWERED};
+use crate::trace::{Decision, Item, Recording, Source, Standing, What, cause, figure};
 use holdfast_consensus::event::{Event, RoleKind};
 use holdfast_consensus::message::{Message, Outcome};
 use holdfast_consensus::{Index, Micros};
@@ -36,9 +36,12 @@ pub(super) fn sentence(recording: &Recording, position: usize) -> Option<Predica
         (_, What::Guard(_, text)) if text.contains(figure::FROM_TRASH) => return None,
         (_, What::Guard(decision, text)) => {
             let tone = match decision {
-                Decision::Destroys => "bad",
+                // Most unguarded deletions are correct, so only the known cause of a loss is bad.
+                Decision::Destroys if cause::after_setup(&recording.items) == Some(position) => {
+                    "bad"
+                }
                 Decision::Keeps => "good",
-                Decision::Asks | Decision::Permits => "plain",
+                Decision::Destroys | Decision::Asks | Decision::Permits => "plain",
             };
             (tone, spell_out_reason(text, recording))
         }
@@ -54,7 +57,7 @@ pub(super) fn sentence(recording: &Recording, position: usize) -> Option<Predica
 /// Returns the time and the sentence of each result that a client received.
 pub(super) fn results(recording: &Recording) -> impl Iterator<Item = (Micros, String)> {
     recording.items.iter().enumerate().filter_map(|(position, item)| match item.what {
-        What::Answered { .. } | What::Life { kind: READ | STALE_READ, .. } => {
+        What::Answered { .. } | What::Life { kind: READ | STALE_READ | UNANSWERED, .. } => {
             sentence(recording, position).map(|(_, text)| (item.at, text))
         }
         _ => None,
@@ -159,6 +162,7 @@ fn of_process(kind: &str, text: &str, recording: &Recording) -> Option<Predicate
     Some(match kind {
         READ => ("good", text.to_owned()),
         STALE_READ => ("bad", text.to_owned()),
+        UNANSWERED => ("fault", text.to_owned()),
         figure::BROKER | "refuses" | "removed" => ("plain", spell_out_reason(text, recording)),
         "runs" if text.contains("; held: ") => {
             ("fault", "starts, but is fenced: its disk may have lost a vote or an entry".to_owned())

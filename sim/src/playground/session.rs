@@ -2,8 +2,9 @@
 //!
 //! Invariant: the run depends only on the plan, not on the spans in which it was advanced.
 
-use super::clients::{self, Clients, Level};
-use super::plan::{Action, Move, NODES, Plan, SPARES};
+use super::clients::{Clients, Level, Request};
+use super::members::Members;
+use super::plan::{Action, LONGEST, Move, NODES, Plan, SPARES};
 use super::{events, sentences};
 use crate::broker::volume_of;
 use crate::check::{Verdict, Violation};
@@ -35,9 +36,8 @@ pub(super) struct Session {
     /// The part of a plan that has run.
     done: Plan,
     cuts: BTreeSet<(usize, usize)>,
-    /// The voters that were asked for, and whether the cluster has them.
-    voters: BTreeSet<usize>,
-    has_voters: bool,
+    full_disks: BTreeSet<usize>,
+    members: Members,
     next_tick: Micros,
     /// Topics that are being created, with the node that is to own their partition.
     creating: Vec<(Ticket, usize, String)>,
@@ -55,7 +55,8 @@ impl Session {
             jitter: 4_000,
             disk_latency: 800,
             checkpoint_bytes: 1 << 20,
-            checkpoint_after: 5_000_000,
+            // A checkpoint on a timer would make the result of a power loss depend on its moment.
+            checkpoint_after: 2 * LONGEST,
             segment_bytes: 32 << 10,
             ..Setup::quiet(NODES.len())
         };
@@ -69,8 +70,8 @@ impl Session {
             world,
             done: Plan { moves: Vec::new(), until: 0, ..plan.clone() },
             cuts: BTreeSet::new(),
-            voters: (0..NODES.len() - SPARES).collect(),
-            has_voters: true,
+            full_disks: BTreeSet::new(),
+            members: Members::new(),
             next_tick: TICK,
             creating: Vec::new(),
             clients: Clients::default(),
@@ -138,20 +139,12 @@ impl Session {
                 self.clients.take_responses(&mut self.world);
             } else if self.next_tick <= time {
                 self.next_tick += TICK;
-                self.change_members()?;
+                self.members.advance(&mut self.world)?;
                 self.count_lost_records()?;
             } else {
                 return Ok(());
             }
         }
-    }
-
-    fn change_members(&mut self) -> Verdict {
-        if !self.has_voters {
-            self.has_voters =
-                self.world.ask_for_voters(&Vec::from_iter(self.voters.iter().copied()))?;
-        }
-        Ok(())
     }
 
     fn count_lost_records(&mut self) -> Verdict {
@@ -199,7 +192,13 @@ impl Session {
             Action::Lead => match self.world.leader() {
                 Some(leader) => {
                     let transfer = Call::Transfer { to: self.world.member(node) };
-                    clients::call(&mut self.world, leader, transfer)?;
+                    let request = "hand over its leadership".to_owned();
+                    self.clients.call(
+                        &mut self.world,
+                        leader,
+                        transfer,
+                        Request::Other(request),
+                    )?;
                 }
                 None => self.say(node, "cannot take over: there is no leader to hand over"),
             },
@@ -210,9 +209,7 @@ impl Session {
             Action::Pause => self.say(node, "is not running"),
             Action::Resume => self.world.resume(node),
             Action::Isolate => self.cut(others.flat_map(|other| [(node, other), (other, node)])),
-            Action::Cut => self.cut(
-                others.filter(|it| NODES[*it] == name).flat_map(|it| [(node, it), (it, node)]),
-            ),
+            Action::Cut => self.cut_link(node, name),
             Action::Mute => self.cut(others.map(|other| (node, other))),
             Action::Heal => {
                 for (from, to) in
@@ -221,13 +218,14 @@ impl Session {
                     self.world.mend(from, to);
                 }
             }
-            Action::FillDisk => self.world.set_disk_full(node, true),
-            Action::FreeDisk => self.world.set_disk_full(node, false),
+            Action::FillDisk => self.set_disk_full(node, true),
+            Action::FreeDisk => self.set_disk_full(node, false),
             Action::Corrupt => self.corrupt(node)?,
             Action::BackUp => self.world.back_up(node),
             Action::Restore => self.restore(node)?,
-            Action::Wipe => self.world.wipe(node),
-            Action::Add | Action::Remove => self.want(node, step.action == Action::Add),
+            Action::Wipe => self.wipe(node),
+            Action::Add => self.add(node),
+            Action::Remove => self.members.remove(&mut self.world, node),
         }
         Ok(())
     }
@@ -237,19 +235,23 @@ impl Session {
     }
 
     fn propose(&mut self, node: usize, command: &Command) -> Result<Option<Ticket>, Violation> {
-        clients::propose(&mut self.world, node, command)
+        self.clients.propose(&mut self.world, node, command, Request::Other)
     }
 
     fn time_out(&mut self, node: usize) {
-        if !self.world.force_timeout(node) {
+        if !self.world.shorten_timer(node, 0) {
             self.say(node, "has no election timer: it leads, is down or may not campaign");
         }
     }
 
     fn snapshot(&mut self, node: usize) -> Verdict {
-        if !self.world.take_snapshot(node)? {
-            self.say(node, "takes no snapshot: it must be running and have applied new entries");
-        }
+        let text = match self.world.take_snapshot(node)? {
+            true => {
+                "is asked for a snapshot. Its log then discards only full segments, of about eight writes each. A follower that can still get its entries needs no snapshot"
+            }
+            false => "takes no snapshot: it must be running and have applied new entries",
+        };
+        self.say(node, text);
         Ok(())
     }
 
@@ -312,6 +314,40 @@ impl Session {
         }
     }
 
+    fn cut_link(&mut self, node: usize, peer_name: &str) {
+        match NODES.iter().position(|name| *name == peer_name).filter(|peer| *peer != node) {
+            Some(peer) => {
+                self.say(node, &format!("loses its link to {peer_name}"));
+                self.cut([(node, peer), (peer, node)].into_iter());
+            }
+            None => self.say(node, "loses no link: that needs the name of another node"),
+        }
+    }
+
+    fn set_disk_full(&mut self, node: usize, is_full: bool) {
+        self.world.set_disk_full(node, is_full);
+        match is_full {
+            true => self.full_disks.insert(node),
+            false => self.full_disks.remove(&node),
+        };
+    }
+
+    fn wipe(&mut self, node: usize) {
+        self.members.before_wipe(&self.world, node);
+        self.world.wipe(node);
+        if self.full_disks.contains(&node) {
+            self.set_disk_full(node, false);
+        }
+    }
+
+    /// A removed member never returns, so its machine joins as a new one. The page warns of that.
+    fn add(&mut self, node: usize) {
+        if self.world.was_removed(node) {
+            self.wipe(node);
+        }
+        self.members.add(&mut self.world, node);
+    }
+
     fn corrupt(&mut self, node: usize) -> Verdict {
         self.world.crash(node, false);
         let text = match self.world.corrupt_entry(node)? {
@@ -331,17 +367,5 @@ impl Session {
             self.say(node, "is not restored. That needs a backup, a later write or election, and a reachable peer that saw it");
         }
         Ok(())
-    }
-
-    fn want(&mut self, node: usize, is_voter: bool) {
-        if is_voter {
-            self.voters.insert(node);
-        } else if self.voters == BTreeSet::from([node]) {
-            return self.say(node, "is the last voter and cannot be removed");
-        } else {
-            self.voters.remove(&node);
-        }
-        self.has_voters = false;
-        self.say(node, if is_voter { "is to become a voter" } else { "is to be removed" });
     }
 }

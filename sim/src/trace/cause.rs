@@ -12,18 +12,27 @@ pub(super) fn of_data_loss(recording: &Recording) -> Option<usize> {
     let (_, evidence) = recording.violation().filter(|(property, _)| *property == DATA_LOSS)?;
     let items = &recording.items;
     let end = items.iter().position(|item| is_marker(item, FINAL_CHECK)).unwrap_or(items.len());
-    let deletion = |at: usize| match &items[at] {
-        Item { what: What::Guard(Decision::Destroys | Decision::Permits, text), .. }
-            if !text.contains(FROM_TRASH) =>
-        {
-            Some((at, text))
-        }
-        _ => None,
-    };
-    if let Some(setup) = items.iter().position(|item| is_marker(item, SETUP_DONE)) {
-        return (setup..end).find_map(deletion).map(|(at, _)| at);
+    let items = &items[..end];
+    if items.iter().any(|item| is_marker(item, SETUP_DONE)) {
+        return after_setup(items);
     }
     let names_topic =
         |text: &str| text.split(' ').any(|word| evidence.contains(&format!(" of {word},")));
-    (0..end).rev().filter_map(deletion).find(|(_, text)| names_topic(text)).map(|(at, _)| at)
+    items.iter().rposition(|item| deletion(item).is_some_and(names_topic))
+}
+
+/// Returns the position of the first deletion after the setup, if there are both.
+pub(crate) fn after_setup(items: &[Item]) -> Option<usize> {
+    let setup = items.iter().position(|item| is_marker(item, SETUP_DONE))?;
+    (setup..items.len()).find(|at| deletion(&items[*at]).is_some())
+}
+
+/// Returns the description of a deletion, unless it only empties the trash.
+fn deletion(item: &Item) -> Option<&str> {
+    match &item.what {
+        What::Guard(Decision::Destroys | Decision::Permits, text) if !text.contains(FROM_TRASH) => {
+            Some(text)
+        }
+        _ => None,
+    }
 }

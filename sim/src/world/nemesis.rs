@@ -232,7 +232,10 @@ impl<S: Subject> WorldOf<S> {
     /// Removes every network partition, including those of a script.
     pub(super) fn heal_links(&mut self) {
         self.cuts.clear();
-        self.network.uncut_all();
+        let links = self.network.uncut_all();
+        if !links.is_empty() {
+            self.note(None, || What::Uncut { links });
+        }
     }
 
     /// Ends every fault: restarts stopped nodes, restores links and resumes paused processes.

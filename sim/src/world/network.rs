@@ -98,8 +98,15 @@ impl Network {
         self.cuts[from][to] = self.cuts[from][to].saturating_sub(1);
     }
 
-    pub(super) fn uncut_all(&mut self) {
-        self.cuts.iter_mut().for_each(|row| row.fill(0));
+    /// Ends all cuts. Returns each link as often as it was cut.
+    pub(super) fn uncut_all(&mut self) -> Vec<(usize, usize)> {
+        let mut links = Vec::new();
+        for (from, row) in self.cuts.iter_mut().enumerate() {
+            for (to, count) in row.iter_mut().enumerate() {
+                links.extend((0..std::mem::take(count)).map(|_| (from, to)));
+            }
+        }
+        links
     }
 
     pub(super) fn is_connected(&self, a: usize, b: usize) -> bool {

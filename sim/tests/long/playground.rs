@@ -158,6 +158,26 @@ fn the_guard_decides_whether_a_stale_node_keeps_its_records() {
 }
 
 #[test]
+fn the_exercises_on_data_loss_and_snapshots_work_whenever_they_start() {
+    use Action::*;
+    for start in [400, 1_150, 2_700, 4_900, 5_150, 5_300, 10_300] {
+        let strike = [(Produce, "orders"), (PowerLoss, ""), (Isolate, ""), (Start, "")];
+        let strike = strike.map(|(action, name)| (start + 400, action, 1, name));
+        let moves = [&[(start, CreateTopic, 1, "orders")][..], &strike].concat();
+        let loss = events(&plan("off", start + 1_500, &moves));
+        let verdict = texts(&loss, "verdict").pop();
+        assert_eq!(verdict, Some("10 acknowledged records are lost."), "from {start} ms");
+
+        let puts = (0..20).map(|n| (start + 10 * n, Put, 0, "k"));
+        let rest = [(start + 190, Snapshot, 0, ""), (start + 400, Start, 2, "")];
+        let moves = Vec::from_iter([(start, PowerLoss, 2, "")].into_iter().chain(puts).chain(rest));
+        let transfer = events(&plan("on", start + 1_500, &moves));
+        let is_installed = |text: &&str| text.starts_with("n3 installs a snapshot");
+        assert!(texts(&transfer, "note").iter().any(is_installed), "from {start} ms");
+    }
+}
+
+#[test]
 fn a_restored_node_is_fenced_and_can_be_replaced() {
     use Action::*;
     let moves = [

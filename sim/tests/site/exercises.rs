@@ -34,10 +34,8 @@ fn read_a_stale_value() {
 fn send_a_snapshot() {
     let mut player = Player::start();
     player.act("n3", "power-loss");
-    for index in 3..23 {
-        player.act("n1", "put");
-        player.run_until_told(&format!("is committed at index {index}"));
-    }
+    // The run stays paused until the snapshot has been requested.
+    (0..20).for_each(|_| player.act("n1", "put"));
     player.act("n1", "snapshot");
     player.run_until_told("which its snapshot covers");
     player.act("n3", "start");
@@ -54,7 +52,7 @@ fn repair_a_log() {
         player.act("n1", "put");
         player.run_until_row_has("n2", &format!("{key}=blue"));
     }
-    player.act("n2", "corrupt");
+    player.act_despite("n2", "corrupt", "damages an entry");
     player.act("n2", "start");
     player.run_until_told("n2 has repaired 1 entry with data from a peer");
     player.save_and_replay();
@@ -66,9 +64,10 @@ fn fence_a_node() {
     player.act("n2", "back-up");
     player.act("n1", "put");
     player.run_until_row_has("n2", "match 3");
-    player.act("n2", "restore");
+    player.act_despite("n2", "restore", "replaces the disk of n2");
     player.run_until("q('.row[data-node=n2][data-role=fenced]')");
-    player.act("n2", "wipe");
+    player.act_despite("n2", "wipe", "erases the disk of n2");
+    player.run_until_row_has("n2", "still counts in the quorum");
     player.act("n2", "add");
     player.run_until("q('.row[data-node=n2][data-role=follower]')");
     player.run_until_row_has("n2", "color=blue");

@@ -9,6 +9,10 @@
 #[path = "../system/browser/chromium.rs"]
 mod chromium;
 mod exercises;
+mod navigation;
 mod page;
+mod phone;
+mod pictures;
 mod player;
 mod replay;
+mod session;

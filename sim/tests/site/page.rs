@@ -93,7 +93,35 @@ fn the_buttons_stay_in_place_while_the_logs_grow() {
     let top = player.page.evaluate(TOP);
     player.act("n4", "add");
     player.run_until("q('.row[data-node=n4][data-role=follower]')");
+    player.act("n2", "create-topic");
+    player.run_until_row_has("n2", "orders: 0 records");
+    player.act("n2", "produce");
+    player.run_until("q('#verdict').checkVisibility()");
     assert_eq!(player.page.evaluate(TOP), top);
+}
+
+#[test]
+fn space_pauses_after_a_click_on_the_guard() {
+    let mut player = Player::start();
+    player.page.click("#run");
+    let mut event = player.page.evaluate(
+        "const { x, y } = q('#guard').getBoundingClientRect(); ({ x: x + 5, y: y + 5, button: 'left', clickCount: 1 })",
+    );
+    for kind in ["mousePressed", "mouseReleased"] {
+        event["type"] = kind.into();
+        player.page.call("Input.dispatchMouseEvent", &event);
+    }
+    player.page.wait_for("play.plan.guard === 'off'");
+    player.page.press(" ");
+    assert_eq!(player.page.evaluate("play.running || q('#guard').checked"), false);
+}
+
+#[test]
+fn a_moving_message_takes_no_focus() {
+    let mut player = Player::start();
+    player.page.click("#run");
+    let is_in_flight = "drawPlay(0); q('#messages g') && [q('#messages g').tabIndex]";
+    assert_eq!(player.page.wait_for(is_in_flight)[0], -1);
 }
 
 #[test]
@@ -123,7 +151,7 @@ fn a_panic_is_shown_as_a_violation_and_can_be_rewound() {
     player.page.evaluate(&format!("{rewind}; q('#scrub').dispatchEvent(new Event('input'))"));
     player.page.wait_for("q('#violation').hidden");
     player.enter("key", "good");
-    player.act("n1", "put");
+    player.act_despite("n1", "put", "discards 1 move");
     player.run_until_told("\"put good=blue\" is committed at index 3");
     player.save_and_replay();
 }

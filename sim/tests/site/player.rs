@@ -47,14 +47,41 @@ impl Player {
         self.page.evaluate("q('#speed').value = '0.2'");
         self.page.wait_for("q('.row[data-node=n2]').textContent.includes('match 2')");
         self.page.click("#run");
+        self.page.wait_for("pending === 0");
     }
 
-    /// Selects a node, presses a button, and waits until the simulator has responded.
+    /// Opens a step of a tour, and waits until it is drawn.
+    pub(crate) fn show(&mut self, variant: &str, step: u64) {
+        self.page.evaluate(&format!("location.hash = '{variant}/{step}'"));
+        self.page.wait_for(&format!("tour?.name === '{variant}' && tour.step + 1 === {step}"));
+        self.page.evaluate("drawTour(LONGEST_TRANSITION)");
+    }
+
+    /// Presses a button for a node, and waits until the simulator has responded.
     pub(crate) fn act(&mut self, node: &str, action: &str) {
+        self.press(node, action);
+        self.page.wait_for("pending === 0");
+    }
+
+    /// Like [`Player::act`], for an action that must warn with this text first.
+    pub(crate) fn act_despite(&mut self, node: &str, action: &str, warning: &str) {
+        self.press(node, action);
+        self.answer(warning, "#agree");
+    }
+
+    /// Waits for a warning with this text, and presses one of its buttons.
+    pub(crate) fn answer(&mut self, warning: &str, button: &str) {
+        let shown = self.page.wait_for("q('#question').open && q('#warning').textContent");
+        assert!(shown.as_str().expect("text").contains(warning), "{shown}");
+        self.page.click(button);
+        self.page.wait_for("pending === 0");
+    }
+
+    /// Selects a node, and presses a button.
+    pub(crate) fn press(&mut self, node: &str, action: &str) {
         self.page.click(&format!("#select-{node}"));
         self.page.wait_for(&format!("q('#select-{node}').ariaPressed === 'true'"));
         self.page.click(&format!("#{action}"));
-        self.page.wait_for("pending === 0");
     }
 
     pub(crate) fn enter(&mut self, field: &str, value: &str) {
@@ -65,6 +92,7 @@ impl Player {
     pub(crate) fn run_until(&mut self, script: &str) {
         self.page.click("#run");
         self.page.wait_for(&format!("Boolean({script}) && (q('#run').click(), true)"));
+        self.page.wait_for("pending === 0");
     }
 
     pub(crate) fn run_until_told(&mut self, text: &str) {

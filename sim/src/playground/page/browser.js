@@ -85,7 +85,7 @@ async function eventsBeforeCrash({ plan, from }, crash) {
 const simulator = {
   // The tours work without the module, and do not download it.
   opensInFreePlay: false,
-  missingFileAdvice: "It must be in the same folder as this page.",
+  noResponse: "The server does not respond. Check the connection, and reload the page.",
 
   async load(showProgress) {
     if (location.protocol === "file:") throw new Error(`Free play does not run in a page that is opened as a file. ${USE_PLAY}`);

@@ -1,7 +1,7 @@
 // The buttons that act on the selected node.
 "use strict";
 
-const isDown = look => !look || look.applied === null && look.role !== "spare";
+const isDown = look => !look || look.applied === null && !isEmptyMachine(look);
 const isUp = look => !isDown(look);
 const serves = look => look?.applied != null;
 
@@ -20,7 +20,7 @@ const MORE_GROUPS = [
   ["Topic", [
     ["create-topic", "Create", "Create this topic, with its partition on the node", serves],
     ["produce", "Produce", "Send ten records for this topic to the node's broker", serves],
-    ["delete-topic", "Delete", "Delete this topic", serves]]],
+    ["delete-topic", "Delete", "Delete this topic and its records", serves]]],
   ["Process", [
     ["kill", "Kill", "Kill the process; the operating system keeps its writes", isUp],
     ["pause", "Freeze", "Suspend the process while its clock runs on", look => isUp(look) && !look.paused],
@@ -37,7 +37,7 @@ const MORE_GROUPS = [
     ["restore", "Restore", "Restart the node from its old copy"],
     ["wipe", "Wipe", "Replace the disk with an empty one; the node loses its identity"]]],
   ["Members", [
-    ["add", "Add", "Make the node a voter", look => !look?.voter],
+    ["add", "Add", "Make the node a voter; a removed node first gets an empty disk", look => !look?.voter],
     ["remove", "Remove", "Remove the node from the cluster", look => look?.role !== "removed"],
     ["lead", "Make leader", "Ask the leader to hand over to the node", look => look?.voter && look.role !== "leader"]]],
 ];

@@ -5,6 +5,8 @@ const $ = id => document.getElementById(id);
 const SVG = "http://www.w3.org/2000/svg";
 const RADIUS = 110, NODE = 30, TIMER = NODE + 4;
 const LONGEST_TIMEOUT = 300000;
+// In pixels.
+const LONGEST_TAP = 10;
 
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
@@ -19,7 +21,18 @@ const shape = (tag, attributes, ...children) => fill(document.createElementNS(SV
 
 const isCut = (state, from, to) => state.cuts.get(from + "," + to) > 0;
 const roleOf = look => look?.role || "down";
+const isEmptyMachine = look => ["spare", "wiped"].includes(look.role);
 const isCampaigning = look => roleOf(look).endsWith("candidate");
+
+// Returns the listeners that select a node on a tap, but not on a swipe. A redraw between press and release would swallow a click.
+let press = null;
+function selectsOnTap(node, select) {
+  const isTap = event => press?.node === node && Math.hypot(event.clientX - press.x, event.clientY - press.y) < LONGEST_TAP;
+  return {
+    onpointerdown: event => { press = { node, x: event.clientX, y: event.clientY }; },
+    onpointerup: event => { if (isTap(event)) select?.(node); },
+  };
+}
 
 function centre(node, count) {
   const angle = 2 * Math.PI * node / count - Math.PI / 2;
@@ -56,7 +69,7 @@ function drawVotes(look) {
 function drawNodes(state, nodes, { selected, select }) {
   $("nodes").replaceChildren(...nodes.map((name, node) => {
     const look = state.looks[node], role = roleOf(look), [x, y] = centre(node, nodes.length);
-    return shape("g", { class: `node ${role} ${node === selected ? "selected" : ""}`, transform: `translate(${x} ${y})`, "data-node": name, onpointerdown: () => select?.(node) },
+    return shape("g", { class: `node ${role} ${node === selected ? "selected" : ""}`, transform: `translate(${x} ${y})`, "data-node": name, ...selectsOnTap(node, select) },
       shape("circle", { r: NODE, class: "body" }), shape("text", { y: -14, class: "name" }, name),
       shape("text", { y: -1, class: role.length > 9 ? "long" : "" }, look?.paused ? "frozen" : role),
       shape("text", { y: 10 }, look?.term ? `term ${look.term}` : ""), ...isCampaigning(look) ? drawVotes(look) : []);
@@ -83,7 +96,8 @@ function drawMessages(state, nodes, time, options) {
     const open = () => inspect(message, nodes, options);
     const onkeydown = event => { if (event.key === "Enter" || event.key === " ") { event.preventDefault(); open(); } };
     return shape("g", { class: `${message.family} ${isReply ? "reply" : ""} ${message.accepts === false ? "rejects" : ""}`, transform: `translate(${x} ${y})`,
-      tabindex: 0, role: "button", "data-kind": message.kind, onpointerdown: open, onkeydown },
+      // A moving message is replaced in every frame, and would drop the focus.
+      tabindex: options.least ? undefined : 0, role: "button", "data-kind": message.kind, onpointerdown: open, onkeydown },
       shape("title", {}, headingOf(message, nodes)), shape("circle", { r: 11, class: "target" }), shape("circle", { r: message.family === "beat" ? 4 : 6 }),
       shape("path", { d: "M0,-4 L6,0 L0,4 z", fill: "currentColor", transform: `rotate(${degrees}) translate(${message.family === "beat" ? 5 : 7})` }),
       shape("text", {}, isReply ? message.accepts ? "+" : "\u2212" : ""));

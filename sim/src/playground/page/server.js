@@ -3,12 +3,12 @@
 
 const simulator = {
   opensInFreePlay: true,
-  missingFileAdvice: "Check that `holdfast-sim play` is running.",
+  noResponse: "The simulator does not respond. Run `holdfast-sim play` again; this session is kept.",
 
   async load() {},
 
   async request(path, body) {
-    const stopped = () => { throw new Error("The simulator does not respond. Run `holdfast-sim play` again; this session is kept."); };
+    const stopped = () => { throw new Error(simulator.noResponse); };
     const response = await fetch(path, { method: "POST", body }).catch(stopped);
     if (!response.ok) throw new Error(await response.text());
     return response.json();

@@ -21,7 +21,8 @@ class Timeline {
   // Replaces the events from a time onwards.
   replace(from, events) {
     const kept = this.countUntil(from - 1);
-    this.events = this.events.slice(0, kept).concat(events);
+    this.events.length = kept;
+    for (const event of events) this.events.push(event);
     if (!this.state || this.state.count > kept) this.state = this.initial();
   }
 
@@ -46,7 +47,7 @@ class Timeline {
   }
 
   initial() {
-    return { count: 0, looks: this.nodes.map(() => null), timers: [], full: new Set(), cuts: new Map(), messages: [], notes: [], verdict: null };
+    return { count: 0, looks: this.nodes.map(() => null), timers: [], full: new Set(), cuts: new Map(), messages: [], notes: [], omittedNotes: 0, misled: new Map(), verdict: null };
   }
 
   stateAfter(count) {
@@ -55,11 +56,6 @@ class Timeline {
     for (; state.count < count; state.count += 1) APPLY[this.events[state.count].type]?.(state, this.events[state.count]);
     return state;
   }
-}
-
-function keep(list, item, most) {
-  list.push(item);
-  if (list.length > most) list.shift();
 }
 
 const APPLY = {
@@ -85,6 +81,9 @@ const APPLY = {
     if (event.full === true) state.full.add(event.node);
     if (event.full === false) state.full.delete(event.node);
     const last = state.notes.at(-1);
-    if (last?.text === event.text) last.times += 1; else keep(state.notes, { ...event, times: 1 }, KEPT_NOTES);
+    if (last?.text === event.text) last.times += 1; else state.notes.push({ ...event, times: 1 });
+    if (state.notes.length > KEPT_NOTES) state.omittedNotes += state.notes.shift().times;
+    // The applied index of the state that has led the node into a mistake.
+    if (event.tone === "bad") state.misled.set(event.node, state.looks[event.node]?.applied);
   },
 };

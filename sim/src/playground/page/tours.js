@@ -6,9 +6,6 @@ const SHORTEST_TRANSITION = 700, LONGEST_TRANSITION = 3500, VISIBLE = 150;
 // Real milliseconds for each virtual one.
 const SLOWDOWN = 30;
 
-// The address of free play.
-const FREE_PLAY = "play";
-
 let tour = null;
 const loaded = new Map();
 
@@ -18,25 +15,6 @@ function addTour(file, { nodes, tick, pairs, events }) {
   const unpacked = events.map(([ticks, ...numbers]) => ({ at: at += ticks * tick, ...Object.fromEntries(numbers.map(n => pairs[n])) }));
   const steps = unpacked.flatMap(({ type, at, text }, n) => type === "caption" ? { count: n + 1, at, text } : []);
   loaded.set(file, { timeline: new Timeline(nodes, unpacked), steps });
-}
-
-// The address names the variant and its step, as in #election/raft/3. A fraction stops the change to the next step there.
-function followAddress() {
-  const [, name, step] = location.hash.match(/^#([\w-]+\/\w+)(?:\/(\d+(?:\.\d+)?))?$/) ?? [];
-  const prefersFreePlay = simulator.opensInFreePlay || location.hash === "#" + FREE_PLAY;
-  const variant = VARIANTS.find(it => it.name === name) ?? (prefersFreePlay ? undefined : VARIANTS[0]);
-  if (variant && !loaded.has(variant.file)) {
-    const fail = () => notify(`Cannot load ${variant.file}.js. ${simulator.missingFileAdvice}`, "bad");
-    document.head.append(make("script", { src: variant.file + ".js", onload: () => loaded.has(variant.file) ? followAddress() : fail(), onerror: fail }));
-    return;
-  }
-  if (tour?.name !== variant?.name) tour = variant ? { ...variant, ...loaded.get(variant.file), step: -2 } : null;
-  notify("");
-  closeMessage();
-  document.body.className = tour ? "tour" : "play";
-  $("tour").value = tour ? VARIANTS.find(it => it.tour === tour.tour).name : FREE_PLAY;
-  if (tour) showStep(Math.max(0, Math.min(tour.steps.length, Number(step ?? 1)) - 1));
-  else freePlay.start();
 }
 
 const neighbourOf = direction => VARIANTS[VARIANTS.findIndex(it => it.name === tour.name) + direction];
@@ -53,14 +31,14 @@ function showStep(position) {
   $("next").disabled = following === null;
   $("next").textContent = (!following ? "Next" : following.tour === tour.tour ? `Now ${following.title}` : "Next tour") + " \u25b6";
   const variants = VARIANTS.filter(it => it.tour === tour.tour), hadFocus = $("variants").contains(document.activeElement);
-  $("variants").replaceChildren(...variants.map(({ name, title }) => make("button", { "aria-pressed": name === tour.name, onclick: () => { location.hash = name; } }, title)));
+  $("variants").replaceChildren(...variants.map(({ name, title }) => make("button", { "aria-pressed": name === tour.name, onclick: () => goTo(name) }, title)));
   if (hadFocus) $("variants").querySelector("[aria-pressed=true]").focus();
 }
 
 function turn(direction) {
   const other = neighbourOf(direction);
-  if (tour.steps[tour.step + direction]) location.hash = `${tour.name}/${tour.step + direction + 1}`;
-  else if (other) location.hash = `${other.name}/${direction > 0 ? 1 : 99}`;
+  if (tour.steps[tour.step + direction]) goTo(`${tour.name}/${tour.step + direction + 1}`);
+  else if (other) goTo(`${other.name}/${direction > 0 ? 1 : 99}`);
 }
 
 function drawTour(elapsed) {
@@ -70,13 +48,15 @@ function drawTour(elapsed) {
   draw(tour.timeline, count, time, { hasBroker: tour.hasBroker, least: share < 1 ? VISIBLE * tour.span / tour.duration : 0 });
 }
 
+const isPlaying = () => document.body.classList.contains("play");
+
 let lastFrame = 0;
 function frame(now) {
   requestAnimationFrame(frame);
   // A hidden tab gets no frames, and its time must not jump afterwards.
   const elapsed = Math.min(100, now - lastFrame);
   lastFrame = now;
-  if (tour) drawTour(elapsed); else freePlay.draw(elapsed);
+  if (tour) drawTour(elapsed); else if (isPlaying()) freePlay.draw(elapsed);
 }
 
 function dismiss() {
@@ -85,14 +65,19 @@ function dismiss() {
 }
 
 const on = (id, type, listener) => $(id).addEventListener(type, listener);
-on("tour", "change", () => { location.hash = $("tour").value; });
+on("tour", "change", () => goTo($("tour").value));
 on("next", "click", () => turn(1));
 on("previous", "click", () => turn(-1));
 on("notice", "click", () => { if (getSelection().isCollapsed) notify(""); });
-// A clicked button gives up the focus. Otherwise Space would press it again instead of pausing.
-document.addEventListener("click", event => { if (event.detail) event.target.closest("button")?.blur(); });
+// A control that the pointer has used gives up the focus. Otherwise Space would use it again instead of pausing.
+let usesPointer = false;
+document.addEventListener("pointerdown", () => { usesPointer = true; });
+document.addEventListener("click", event => { if (event.detail) event.target.closest("button, summary")?.blur(); });
+document.addEventListener("change", event => { if (usesPointer && event.target.matches("select, [type=checkbox]")) event.target.blur(); });
 window.addEventListener("hashchange", followAddress);
 document.addEventListener("keydown", event => {
+  usesPointer = false;
+  if ($("question").open || !(tour || isPlaying())) return;
   // The menu of tours and the slider do not keep the arrow keys for themselves.
   if (event.target.matches("input:not(#scrub), select:not(#tour)") || event.ctrlKey || event.metaKey || event.altKey) return;
   const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
@@ -105,7 +90,7 @@ document.addEventListener("keydown", event => {
 document.addEventListener("DOMContentLoaded", () => {
   const firsts = VARIANTS.filter((it, n) => it.tour !== VARIANTS[n - 1]?.tour);
   const group = (label, hasBroker) => make("optgroup", { label }, ...firsts.filter(it => it.hasBroker === hasBroker).map(it => make("option", { value: it.name }, it.tour)));
-  $("tour").append(make("option", { value: FREE_PLAY }, "Free play (or choose a guided tour)"), group("Raft", false), group("A broker on Raft", true));
+  $("tour").append(make("option", { value: "", hidden: "" }, "Choose a tour"), make("option", { value: FREE_PLAY }, "Free play (or choose a guided tour)"), group("Raft", false), group("A broker on Raft", true));
   followAddress();
   requestAnimationFrame(frame);
 });

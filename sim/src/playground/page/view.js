@@ -69,25 +69,34 @@ function describeVotes(look, nodes) {
   return [`${look.role === "candidate" ? "votes" : "pre-votes"}: ${voters(true) || "none"}`, voters(false) && `rejected by ${voters(false)}`, `needs ${needed}`];
 }
 
+const EMPTY_MACHINES = {
+  spare: "An empty machine that is not a member.",
+  wiped: "A voter that has lost its disk. It cannot vote, but still counts in the quorum until you add it again or remove it.",
+};
+
 function drawLogs(state, nodes, { selected, select, hasBroker }) {
   // A narrow screen has the name above the log.
   const beside = matchMedia("(max-width: 600px)").matches ? 34 : 160;
   const columns = columnsOf(state.looks, Math.max(3, Math.floor(($("logs").clientWidth - beside) / CELL)));
   $("logs").replaceChildren(...nodes.map((name, node) => {
-    const look = state.looks[node], role = roleOf(look), isEmpty = !look || role === "spare";
+    const look = state.looks[node], role = roleOf(look), isEmpty = !look || isEmptyMachine(look);
     const vote = isCampaigning(look) ? describeVotes(look, nodes) : [look?.vote && `voted for ${look.vote}`];
     const details = isEmpty ? [] : [`term ${look.term}`, ...vote, look.paused && "frozen", state.full.has(node) && "disk full"];
     const tracked = state.looks.flatMap((leader, n) => leader?.progress[node] ? [[nodes[n], ...leader.progress[node]]] : []);
-    const isAtFault = state.notes.slice(-2).some(note => note.tone === "bad" && note.node === node);
-    return make("div", { class: `row ${role} ${isAtFault ? "at-fault" : ""} ${node === selected ? "selected" : ""}`, "data-node": name, "data-role": role, "data-term": look?.term, onpointerdown: () => select?.(node) },
+    const isAtFault = state.misled.has(node) && state.misled.get(node) === look.applied;
+    return make("div", { class: `row ${role} ${isAtFault ? "at-fault" : ""} ${node === selected ? "selected" : ""}`, "data-node": name, "data-role": role, "data-term": look?.term, ...selectsOnTap(node, select) },
       make("div", { class: "who" }, make("b", {}, name), " ", make("span", { class: "role" }, role), ...details.filter(Boolean).map(text => make("small", {}, text))),
-      isEmpty ? make("p", { class: "legend" }, role === "spare" ? "An empty machine that is not a member." : "") : make("div", { class: "log" }, ...drawLog(look, columns, tracked, hasBroker), drawFacts(look, hasBroker)));
+      isEmpty ? make("p", { class: "legend" }, EMPTY_MACHINES[role] ?? "") : make("div", { class: "log" }, ...drawLog(look, columns, tracked, hasBroker), drawFacts(look, hasBroker)));
   }));
 }
 
 function drawNotes(state) {
   $("notes").replaceChildren(...state.notes.toReversed().map(note => make("li", { class: note.tone },
     make("time", {}, seconds(note.at)), make("span", {}, note.text + (note.times > 1 ? ` (${note.times} times)` : "")))));
+  const omitted = state.omittedNotes;
+  if (omitted) $("notes").append(make("li", { class: "quiet" }, `and ${omitted} earlier ${omitted === 1 ? "event" : "events"}`));
+  const latest = state.notes.findLast(note => note.tone !== "quiet");
+  Object.assign($("latest"), { textContent: latest?.text ?? "", className: latest?.tone ?? "" });
   Object.assign($("verdict"), { textContent: state.verdict?.text ?? "", className: state.verdict?.tone ?? "", hidden: !state.verdict });
 }
 

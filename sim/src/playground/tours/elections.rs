@@ -91,13 +91,8 @@ fn both_campaign(world: &World, in_term: u64) -> bool {
     [NODE_2, NODE_3].iter().all(|it| has_role(world, *it, Candidate) && term(world, *it) == in_term)
 }
 
-/// Ends the timers of n2 and n3 together, and runs until both request votes.
+/// Runs until n2 and n3, whose timers are equal, both request votes.
 fn start_tie(stage: &mut Stage, in_term: u64) -> Verdict {
-    let first = [NODE_2, NODE_3].iter().filter_map(|node| stage.world.election_timer(*node)).min();
-    stage.wait(first.unwrap_or_default().saturating_sub(stage.world.now() + MILLI))?;
-    for node in [NODE_2, NODE_3] {
-        stage.world.force_timeout(node);
-    }
     stage.until_sent(|it| matches!(it, Message::Vote { pre: false, .. }))?;
     stage.expect("both campaign", |world| both_campaign(world, in_term))
 }
@@ -109,7 +104,7 @@ fn end_tie(stage: &mut Stage, in_term: u64) -> Verdict {
 }
 
 fn endless_tie(mut stage: Stage) -> Result<Tour, Violation> {
-    stage.say("Suppose that all election timers had the same length. The simulator imitates that: when one timer is about to run out, it ends the other one too. The leader n1 has just lost power.");
+    stage.say("Suppose that all election timers had the same length. The simulator imitates that: it shortens the longer of the two timers to match the other. The leader n1 has just lost power.");
     for in_term in 3..=4 {
         start_tie(&mut stage, in_term)?;
         end_tie(&mut stage, in_term)?;
@@ -125,10 +120,12 @@ fn endless_tie(mut stage: Stage) -> Result<Tour, Violation> {
 pub(super) fn split_vote(has_rule: bool) -> Result<Tour, Violation> {
     let mut stage = Stage::of(3)?;
     stage.world.crash_losing_all(NODE_1);
+    stage.tied = Some([NODE_2, NODE_3]);
     stage.wait(60 * MILLI)?;
     if !has_rule {
         return endless_tie(stage);
     }
+    stage.tied = None;
     stage.say("This cluster has three nodes, so a majority is two. The leader n1 has just lost power. Suppose that, by bad luck, the timers of n2 and n3 run out at the same moment.");
     start_tie(&mut stage, 3)?;
     stage.say("Both become candidates in term 3. Each votes for itself, and asks for the vote of the other.");

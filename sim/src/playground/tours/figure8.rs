@@ -70,7 +70,7 @@ impl Stage {
         self.cut(S5, S3);
         self.cut(S5, S4);
         self.until("S5 leads", |world| ends_at(world, S5, LogId::new(3, 3)))?;
-        self.say("(b) S1 crashes, and S5 wins term 3 with the votes of S3 and S4. It appends a different entry at index 3, which reaches nobody.");
+        self.say("(b) S1 crashes, and S5 wins term 3 with the votes of S3 and S4. Then its links are cut. It appends a different entry at index 3, which reaches nobody.");
         Ok(())
     }
 
@@ -79,14 +79,14 @@ impl Stage {
         self.connect_only(S1, &[S2, S3]);
         self.world.start(S1)?;
         self.until("S1 leads again", |world| ends_at(world, S1, LogId::new(4, 4)))?;
-        self.say("S5 crashes. S1 restarts, wins term 4 with the votes of S2 and S3, and appends its no-op at index 4.");
+        self.say("S5 crashes. S1 restarts, and can reach only S2 and S3. It wins term 4 with their votes, and appends its no-op at index 4.");
         self.until("S3 receives the entry", |world| {
             world.status(S3).is_some_and(|it| it.last == DISPUTED)
         })?;
         self.cut(S1, S3);
         self.wait(40 * MILLI)?;
         self.expect_commit(2)?;
-        self.say("(c) S1 copies x=1 to S3. The entry is now on three of five servers and S1 knows it, but it does not commit it.");
+        self.say("(c) S1 copies x=1 to S3. Then its link to S3 is cut, so the no-op does not follow. x=1 is now on three of five servers and S1 knows it, but it does not commit it.");
         self.say("The entry is from term 2, and S1 leads term 4. A leader counts replicas only for entries of its own term.");
         Ok(())
     }
@@ -96,7 +96,7 @@ impl Stage {
         self.connect_only(S5, &[S3, S4]);
         self.world.start(S5)?;
         self.until("S5 leads again", |world| ends_at(world, S5, LogId::new(5, 4)))?;
-        self.say("(d) S1 crashes, and S5 restarts. S3 and S4 vote for it, because its last entry (term 3) is newer than theirs (term 2).");
+        self.say("(d) S1 crashes, and S5 restarts. It can reach only S3 and S4. They vote for it, because its last entry (term 3) is newer than theirs (term 2).");
         self.heal();
         self.world.start(S1)?;
         self.until("all follow S5", |world| {
@@ -110,13 +110,13 @@ impl Stage {
     fn commit(mut self) -> Result<Tour, Violation> {
         self.connect_only(S1, &[S2, S3]);
         self.until("S1 commits", |world| world.committed_index() == Index(4))?;
-        self.say("(e) This time S1 stays up until its entry of term 4 is on S2 and S3. That commits index 4, and with it x=1 at index 3.");
+        self.say("(e) This time S1 stays up and reaches S3 again, so its entry of term 4 is on S2 and S3. That commits index 4, and with it x=1 at index 3.");
         self.world.crash(S1, false);
         self.connect_only(S5, &[S2, S3, S4]);
         self.world.start(S5)?;
         self.wait(SECOND)?;
         self.expect("nobody leads", |world| world.leader().is_none())?;
-        self.say("S1 crashes, and S5 asks for votes. S2 and S3 reject it, because their logs end in term 4, so S5 cannot win.");
+        self.say("S1 crashes, and S5 asks for votes. The others can reach only S5. S2 and S3 reject it, because their logs end in term 4, so S5 cannot win.");
         self.heal();
         self.until("S5 has the entry", |world| {
             world.status(S5).is_some_and(|it| it.applied.last.index > Index(4))

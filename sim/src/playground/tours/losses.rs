@@ -8,6 +8,7 @@ use crate::playground::events;
 use crate::scenario::{self, driver::off_plot};
 use crate::trace::figure::{FINAL_CHECK, is_marker};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// A cue, which is part of the note that ends the step, and the step's caption.
 type Step = (&'static str, &'static str);
@@ -47,6 +48,7 @@ impl Loss {
             };
             let found = events[from..].iter().position(has_cue);
             from += found.ok_or_else(|| off_plot(format!("the run never says {cue:?}")))?;
+            from = end_of_replay(&events, from);
             let earlier =
                 events[from + 1..].iter().take_while(|it| it["type"] == "caption").count();
             let step = json!({ "type": "caption", "text": caption, "at": events[from]["at"] });
@@ -54,6 +56,24 @@ impl Loss {
         }
         Ok(Tour { nodes: report.trace.nodes, events })
     }
+}
+
+/// Returns the first position from `from` on at which every running node has applied its saved
+/// index. A node that has just started needs a moment to replay its log that far.
+fn end_of_replay(events: &[Value], from: usize) -> usize {
+    let mut indexes = BTreeMap::<Option<u64>, [Option<u64>; 2]>::new();
+    for (position, event) in events.iter().enumerate() {
+        let of_node = indexes.entry(event["node"].as_u64()).or_default();
+        for (index, name) in of_node.iter_mut().zip(["applied", "saved"]) {
+            *index = event.get(name).map_or(*index, Value::as_u64);
+        }
+        let is_replaying =
+            |[applied, saved]: &[Option<u64>; 2]| applied.is_some() && applied < saved;
+        if position >= from && !indexes.values().any(is_replaying) {
+            return position;
+        }
+    }
+    from
 }
 
 const AT_FIVE: Step = (
@@ -66,7 +86,7 @@ const CHECKPOINT: Step = (
 );
 const STALE_AT_FIVE: Step = (
     "restarts with metadata from index 5",
-    "n1 restarts at index 5, so its metadata no longer lists \"orders\". Entry 6 is still in its log, but n1 may not apply it until a leader confirms that it is committed.",
+    "n1 restarts at index 5, so its metadata no longer lists \"orders\". Entry 6 is still in its log, but n1 may not apply it until a leader confirms that it is committed. Its outgoing links are cut.",
 );
 const UNHEARD: Step = (
     "restarts with metadata from index 5",
@@ -215,7 +235,10 @@ pub(super) const LOSSES: [Loss; 4] = [
         title: "Data loss 4: the fresh leader",
         opening: &[
             ATTACHED,
-            REATTACHED,
+            (
+                REATTACHED.0,
+                "n3 is cut off. retry is detached and attached again, as attachment 10, with a new cursor at offset 0. Then n1 acknowledges 60 records, which it owes to retry.",
+            ),
             (
                 "restarts with stale metadata",
                 "n1 and n2 lose power, and n3 has missed the last entries. n1 restarts with a complete log, but with metadata that still has attachment 7.",

@@ -53,8 +53,9 @@ pub(super) fn repair(has_rule: bool) -> Result<Tour, Violation> {
     stage.until_sent(|it| matches!(it, Message::VoteReply { granted: false, .. }))?;
     stage.say("n3 returns and tries to become the leader. n2 has kept the corrupt entry and all later ones. It knows that its log is newer, and rejects n3.");
     stage.wait(500 * MILLI)?;
+    stage.until_sent(|it| matches!(it, Message::Repair { .. }))?;
     stage.expect("nobody leads", |world| world.leader().is_none())?;
-    stage.say("n2 cannot lead either, because it could not send entry 3 to anyone. So the cluster waits, although a majority is running, while n2 keeps asking its peers for that entry.");
+    stage.say("n2 cannot lead either, because it could not send entry 3 to anyone. So the cluster waits, although a majority is running, while n2 keeps asking its peers for that entry. The purple message is such a request.");
     stage.world.start(NODE_1)?;
     stage.until_sent(
         |it| matches!(it, Message::RepairReply { entries, .. } if !entries.is_empty()),

@@ -40,7 +40,7 @@ pub(super) fn commit(has_rule: bool) -> Result<Tour, Violation> {
     stage.world.start(NODE_4)?;
     stage.world.start(NODE_5)?;
     stage.wait(150 * MILLI)?;
-    stage.world.force_timeout(NODE_4);
+    stage.world.shorten_timer(NODE_4, 0);
     stage.until_sent(|it| matches!(it, Message::VoteReply { granted: false, .. }))?;
     stage.wait(DELAY)?;
     stage.say("Why is a majority enough? n1 fails, and n4 and n5 return without the entry. n4 tries to become the leader, but n2 and n3 reject it. A node never supports a candidate whose log is older than its own: one that ends in an earlier term, or in the same term at a lower index.");

@@ -28,6 +28,9 @@ pub(super) const NODE_5: usize = 4;
 /// The time that every message takes.
 pub(super) const DELAY: Micros = 10 * MILLI;
 
+/// Clocks run at different rates, so equal timers may end this far apart.
+const CLOCK_ROUNDING: Micros = 10;
+
 /// Repeats each reply in the name of a node that has not seen the request, so that it counts twice.
 struct Echo {
     from: usize,
@@ -45,6 +48,8 @@ pub(super) struct Stage {
     pub(super) clients: Clients,
     cuts: Vec<(usize, usize)>,
     echo: Option<Echo>,
+    /// Two nodes whose election timers are kept equal.
+    pub(super) tied: Option<[usize; 2]>,
 }
 
 pub(super) fn has_role(world: &World, node: usize, role: RoleKind) -> bool {
@@ -97,7 +102,8 @@ impl Stage {
         world.record_frames();
         world.keep_spare(spares);
         world.start_all();
-        let mut stage = Self { world, clients: Clients::default(), cuts: Vec::new(), echo: None };
+        let mut stage =
+            Self { world, clients: Clients::default(), cuts: Vec::new(), echo: None, tied: None };
         let members = 0..names.len() - spares;
         stage
             .until("all apply entry 2", |it| members.clone().all(|node| applied(it, node) == 2))?;
@@ -153,6 +159,7 @@ impl Stage {
         let limit = self.world.now() + span;
         loop {
             self.repeat_replies()?;
+            self.equalise_timers();
             self.clients.take_responses(&mut self.world);
             if done(self) || self.world.now() >= limit {
                 return Ok(done(self));
@@ -229,6 +236,21 @@ impl Stage {
         self.world.excuse_violations();
         self.echo =
             Some(Echo { from, to: to.to_vec(), seen, mentioned: Vec::new(), due: VecDeque::new() });
+    }
+
+    fn equalise_timers(&mut self) {
+        let Some(nodes) = self.tied else { return };
+        if let [Some(one), Some(other)] = nodes.map(|node| self.world.election_timer(node))
+            && one.abs_diff(other) > CLOCK_ROUNDING
+            // A timer that is due belongs to the previous round.
+            && one.min(other) > self.world.now() + CLOCK_ROUNDING
+        {
+            // Both timers change, so that the frames round them alike.
+            let left = one.min(other).saturating_sub(self.world.now() + CLOCK_ROUNDING);
+            for node in nodes {
+                self.world.shorten_timer(node, left);
+            }
+        }
     }
 
     fn repeat_replies(&mut self) -> Verdict {

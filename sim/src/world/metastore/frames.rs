@@ -9,6 +9,7 @@ use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Body, Index, LogId, MemberId, Micros, Term};
 use holdfast_fsm::View;
+use holdfast_fsm::view::LIST_MAX;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use std::fmt::Display;
 
 /// The newest entries of a log that a frame has.
 const ENTRIES: u64 = 48;
-/// The keys and the topics that a frame has.
+/// The keys and the topics that a frame lists. It only counts the others.
 const ROWS: usize = 12;
 
 /// A change in how a node looks.
@@ -50,7 +51,8 @@ struct NodeDisplay {
 /// The part of a look that is cheap to compute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 struct Raft {
-    /// A role of Raft, or `down`, `spare`, `learner`, `removed` or `fenced`.
+    /// A role of Raft, or `down`, `spare`, `learner`, `removed` or `fenced`. It is `wiped` on an
+    /// empty machine whose previous member is still a voter.
     role: &'static str,
     term: Term,
     #[serde(skip)]
@@ -132,6 +134,12 @@ impl World {
         self.subject.frames = Some(frames);
     }
 
+    fn has_wiped_voter(&self, node: usize) -> bool {
+        let was_here =
+            |it: &MemberId| *it != self.nodes[node].member && self.members.get(it) == Some(&node);
+        self.suite.membership().voters.iter().any(was_here)
+    }
+
     fn raft(&self, node: usize, latest: &Raft, saved_commit: Index) -> Raft {
         let n = &self.nodes[node];
         let has_left = self.suite.configurations.has_left(n.member, self.suite.committed.last());
@@ -139,6 +147,7 @@ impl World {
             role: match n.state {
                 _ if has_left => "removed",
                 State::Down => "down",
+                _ if self.has_wiped_voter(node) => "wiped",
                 _ => "spare",
             },
             term: n.ground.hard().term,
@@ -248,24 +257,37 @@ fn or_error<E: Display>(rows: Result<Vec<String>, E>) -> Vec<String> {
     rows.unwrap_or_else(|error| vec![format!("({error})")])
 }
 
+/// Replaces the rows after the first [`ROWS`] with their number.
+fn abridged(mut rows: Vec<String>, noun: &str) -> Vec<String> {
+    let more = rows.len().saturating_sub(ROWS);
+    rows.truncate(ROWS);
+    rows.extend(
+        (more > 0).then(|| format!("and {more} more {noun}{}", if more == 1 { "" } else { "s" })),
+    );
+    rows
+}
+
 fn topics(view: &View) -> Vec<String> {
-    or_error(view.topics(None, ROWS).and_then(|topics| {
-        let links = view.links(None, ROWS)?.value.into_iter();
+    or_error(view.topics(None, LIST_MAX).and_then(|topics| {
+        let links = view.links(None, LIST_MAX)?.value.into_iter();
         let links = links.map(|it| {
             format!(
                 "{} attached to {} (attachment {})",
                 it.child.name, it.parent.name, it.stamp.incarnation
             )
         });
-        Ok(topics.value.into_iter().map(|topic| topic.stamp.name).chain(links).collect())
+        let names = topics.value.into_iter().map(|topic| topic.stamp.name);
+        Ok([abridged(names.collect(), "topic"), abridged(links.collect(), "attachment")].concat())
     }))
 }
 
 fn keys(view: &View) -> Vec<String> {
     let text = String::from_utf8_lossy;
-    let rows = view.kv_scan(b"", None, ROWS);
+    let rows = view.kv_scan(b"", None, LIST_MAX);
     or_error(rows.as_ref().map(|rows| {
-        rows.value.iter().map(|(key, row)| format!("{}={}", text(key), text(&row.value))).collect()
+        let pairs =
+            rows.value.iter().map(|(key, row)| format!("{}={}", text(key), text(&row.value)));
+        abridged(pairs.collect(), "key")
     }))
 }
 

@@ -81,13 +81,14 @@ impl Script {
         Ok(has_started && self.world.use_backup(node, true)?)
     }
 
-    /// Moves a node's clock to the end of its election timer. Returns false if that is not running.
-    pub(crate) fn force_timeout(&mut self, node: usize) -> bool {
-        let (shown, n) = (self.world.clock(node), &mut self.world.nodes[node]);
+    /// Moves a node's clock until its election timer has at most this much time left. Returns false
+    /// if the timer is not running.
+    pub(crate) fn shorten_timer(&mut self, node: usize, left: Micros) -> bool {
+        let (end, n) = (self.world.now + left, &mut self.world.nodes[node]);
         let Some(deadline) = n.process().and_then(|it| it.replica.core().election_timer()) else {
             return false;
         };
-        n.clock.jump(deadline.saturating_sub(shown));
+        n.clock.jump(deadline.saturating_sub(n.clock.show(end)));
         self.world.schedule_wake(node);
         true
     }
