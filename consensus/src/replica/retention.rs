@@ -329,7 +329,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return false;
         }
         self.retention.failures = self.retention.failures.saturating_add(1);
-        let is_granted = since >= self.state_bytes() && self.retention.failures.is_power_of_two();
+        // A full log has no other way to continue, so the snapshot that this one replaces counts too.
+        let replaced = self.newest_snapshot.as_ref().filter(|_| self.must_reuse_segments());
+        let released = since.saturating_add(replaced.map_or(0, |meta| meta.bytes));
+        let is_granted =
+            released >= self.state_bytes() && self.retention.failures.is_power_of_two();
         if is_granted {
             self.retention.loan = Loan::Wanted;
         }
