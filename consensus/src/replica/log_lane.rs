@@ -157,6 +157,12 @@ impl<L: LogStore> LogLane<L> {
         self.compact = self.compact.max(Some(through));
     }
 
+    /// Lowers a queued compaction to this index. Returns true if it was higher.
+    pub(super) fn limit_compaction(&mut self, through: Index) -> bool {
+        let queued = self.compact.as_mut().filter(|queued| **queued > through);
+        queued.map(|queued| *queued = through).is_some()
+    }
+
     /// True while a reset is queued or in flight, or cannot be issued because the log failed.
     pub(super) fn is_resetting(&self) -> bool {
         let blocked = self.blocked.as_ref().and_then(|write| write.job_kind.as_ref());
@@ -303,6 +309,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if is_idle && commit > self.log.watermarked_commit {
             self.log.mark_dirty(now);
         }
+        self.limit_queued_compaction();
         if self.log.in_flight.is_none()
             && let Some(job) = self.log.next_job(now, commit)
         {

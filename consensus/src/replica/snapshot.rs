@@ -329,6 +329,15 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         index <= requested && self.log.is_compacting()
     }
 
+    /// A compaction can wait for other jobs of the log. Meanwhile, a smaller configuration may need a snapshot again.
+    pub(super) fn limit_queued_compaction(&mut self) {
+        let covered = self.covered_index();
+        if self.log.limit_compaction(covered) {
+            self.build.compacted_by_count = self.build.compacted_by_count.min(covered);
+            self.build.compacted_by_size = self.build.compacted_by_size.min(covered);
+        }
+    }
+
     /// Requests a compaction if it would discard more than the last one. Its bound is the lowest
     /// of:
     ///
