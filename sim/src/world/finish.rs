@@ -36,7 +36,7 @@ impl<S: Subject> WorldOf<S> {
                 if !self.converged()? {
                     return self.require_progress(CONVERGE_TIMEOUTS).map(drop);
                 }
-                if self.waits_for_others() {
+                if self.lasting.lingers(self.now) || self.waits_for_others() {
                     self.progress.moved(self.now);
                     return Ok(());
                 }

@@ -93,6 +93,8 @@ pub(super) struct LastingFaults {
     delays: RecentDelays,
     /// The node whose log is corrupt, and since when.
     corrupted: Option<(usize, Micros)>,
+    /// When the jobs and messages that began during the last round have ended.
+    ends_at: Micros,
     /// The clients' quota before the phase.
     quota: u64,
 }
@@ -100,6 +102,11 @@ pub(super) struct LastingFaults {
 impl LastingFaults {
     pub(super) const fn has_been_drawn(&self) -> bool {
         !matches!(self.round, Round::Undrawn)
+    }
+
+    /// True if a job or a message may still have a delay of the last round.
+    pub(super) const fn lingers(&self, now: Micros) -> bool {
+        now < self.ends_at
     }
 
     pub(super) fn on_served(&mut self, now: Micros) {
@@ -368,6 +375,7 @@ impl<S: Subject> WorldOf<S> {
         }
         self.heal();
         // Jobs and messages keep the delays with which they have started.
-        self.progress.moved(self.now + ended.stage_length());
+        self.lasting.ends_at = self.now + ended.stage_length();
+        self.progress.moved(self.lasting.ends_at);
     }
 }
