@@ -130,7 +130,7 @@ impl Core {
         }
         let shared = &mut self.shared;
         shared.set_leader(Some(leader));
-        shared.timeouts.follow_commit_time(shared.now);
+        shared.timeouts.follow_commit_time(shared.now, 0);
         shared.leader_seen_at = Some(shared.now);
         shared.backoff_until = 0;
         let deadline = shared.election_deadline();

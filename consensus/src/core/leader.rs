@@ -383,10 +383,26 @@ impl Leader {
     /// Holdfast extension: check-quorum uses the current election timeout (`timeouts.rs`).
     fn adapt_timeouts(&mut self, shared: &mut Shared) {
         let before = shared.timeouts.max();
-        shared.timeouts.follow_commit_time(shared.now);
+        let round_trip =
+            if shared.timeouts.have_grown() { self.quorum_round_trip(shared) } else { 0 };
+        shared.timeouts.follow_commit_time(shared.now, round_trip);
         if shared.timeouts.max() < before {
             self.quorum_check_at = 0;
         }
+    }
+
+    /// The round trip to the nearest majority that replies, or zero if there is none.
+    fn quorum_round_trip(&self, shared: &Shared) -> Micros {
+        let (_, membership) = shared.log.membership();
+        // A quorum reaches the highest values, so they are inverted.
+        let inverted = quorum::reached(membership, |member| {
+            if member == shared.config.member {
+                return Micros::MAX;
+            }
+            let peer = self.peers.get(&member).filter(|p| p.is_responsive(shared.now, shared));
+            peer.map_or(0, |peer| Micros::MAX - peer.round_trip.latency.fastest())
+        });
+        if inverted == 0 { 0 } else { Micros::MAX - inverted }
     }
 
     fn quorum_deadline(&self, shared: &Shared) -> Micros {

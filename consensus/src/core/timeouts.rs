@@ -21,6 +21,9 @@
 //! | The term has committed, and the last four timed commits were slow. | is twice the fastest of them |
 //! | The term has committed, and one of them was quick or the last is five seconds old. | is the configured one |
 //!
+//! A leader also times its heartbeats, which needs no writes. It does not shrink its timeouts below
+//! two round trips to a majority, so a broken connection does not start the doubling over.
+//!
 //! The longest timeout keeps its configured ratio to the shortest.
 //!
 //! An election timer does not run while the member's own vote is syncing, whether it is the
@@ -111,14 +114,17 @@ impl Timeouts {
     }
 
     /// Rule 2. Call it while this member leads or hears its leader. A member without a leader keeps
-    /// its timeouts, because the coming election needs them.
-    pub(crate) fn follow_commit_time(&mut self, now: Micros) {
+    /// its timeouts, because the coming election needs them. `round_trip` is zero if it is unknown.
+    pub(crate) fn follow_commit_time(&mut self, now: Micros, round_trip: Micros) {
         if self.uncommitted_since.is_some() {
             return;
         }
         let is_recent = now - self.commit_time.measured_at() < MEASUREMENT_LIFETIME;
         let lasting = self.commit_time.latency.lasting_above(0).filter(|_| is_recent);
-        self.set_min(lasting.unwrap_or(0).saturating_mul(COMMITS_PER_TIMEOUT));
+        let for_commits = lasting.unwrap_or(0).saturating_mul(COMMITS_PER_TIMEOUT);
+        // One lost heartbeat looks like a long round trip, so round trips only prevent shrinking.
+        let for_links = round_trip.saturating_mul(COMMITS_PER_TIMEOUT).min(self.min);
+        self.set_min(for_commits.max(for_links));
     }
 
     fn set_min(&mut self, wanted: Micros) {
@@ -159,7 +165,7 @@ mod tests {
             timeouts.on_commit(Index(index), now);
         }
         timeouts.on_term_committed();
-        timeouts.follow_commit_time(END);
+        timeouts.follow_commit_time(END, 0);
         timeouts
     }
 
@@ -174,7 +180,7 @@ mod tests {
     #[test]
     fn doublings_last_until_a_term_commits() {
         let mut timeouts = after_terms(0..4);
-        timeouts.follow_commit_time(4 * SECOND);
+        timeouts.follow_commit_time(4 * SECOND, 0);
         assert_eq!(timeouts.min(), 1_200 * MILLI);
         assert_eq!(after_commits(&[1]).min(), 150 * MILLI);
     }
@@ -198,10 +204,20 @@ mod tests {
     #[test]
     fn idle_cluster_forgets_its_slowness() {
         let mut timeouts = after_commits(&[400; 4]);
-        timeouts.follow_commit_time(END + 4 * SECOND);
+        timeouts.follow_commit_time(END + 4 * SECOND, 0);
         assert_eq!(timeouts.min(), 800 * MILLI);
-        timeouts.follow_commit_time(END + 5 * SECOND);
+        timeouts.follow_commit_time(END + 5 * SECOND, 0);
         assert_eq!(timeouts.min(), 150 * MILLI);
+    }
+
+    #[test]
+    fn round_trips_prevent_shrinking_but_cause_no_growth() {
+        let mut timeouts = after_terms(0..4);
+        timeouts.on_term_committed();
+        for (round_trip, min) in [(900, 1_200), (400, 800), (900, 800), (1, 150)] {
+            timeouts.follow_commit_time(END, round_trip * MILLI);
+            assert_eq!(timeouts.min(), min * MILLI);
+        }
     }
 
     #[test]
@@ -213,7 +229,7 @@ mod tests {
             timeouts.on_new_term(now);
             timeouts.on_commit(Index(round), now);
             timeouts.on_term_committed();
-            timeouts.follow_commit_time(now);
+            timeouts.follow_commit_time(now, 0);
         }
         assert_eq!(timeouts.min(), 150 * MILLI);
     }

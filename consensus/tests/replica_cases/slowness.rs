@@ -28,10 +28,12 @@ fn slow_links_elect_one_leader_and_the_timeouts_shrink_again() {
     write(&mut world, 0, 10);
     advance(&mut world, 10 * SECOND);
     assert_eq!((world.stats.get("elected"), world.acked.len()), (elected, 10));
-    assert!((0..3).all(|node| core(&world, node).election_timeout() == ELECTION_MAX));
+    let has_grown = timeouts(&world).map(|timeout| timeout > ELECTION_MAX);
+    assert_eq!(has_grown, [0, 1, 2].map(|node| node == leader), "only it times the round trips");
     assert_eq!(core(&world, leader).slow_links().len(), 2);
     world.faults.latency = 0;
     advance(&mut world, SECOND);
+    assert_eq!(timeouts(&world), [ELECTION_MAX; 3]);
     assert_eq!(core(&world, leader).slow_links(), []);
     world.check_converged();
 }

@@ -19,6 +19,8 @@ pub(super) struct Peer {
     pub(super) last_contact: Micros,
     /// Until when the leader may rely on its lease grants.
     pub(super) lease: Micros,
+    /// How long its last response took.
+    round_trip: Option<Micros>,
     /// The latest round when its process was last reported down.
     down_after: Option<u64>,
 }
@@ -88,6 +90,15 @@ impl Responses {
         self.transferred.map_or(end, |at| end.min(at + 1))
     }
 
+    /// The round trip to the nearest quorum, or zero unless this process leads one.
+    pub(super) fn round_trip(&self, step: &Step<'_, impl StateMachine>) -> Micros {
+        let round_trips = self.peers.values().filter_map(|peer| peer.round_trip).chain([0]);
+        let suffices = |limit: &Micros| {
+            step.has_quorum(|member| self.peer(member).round_trip.is_some_and(|it| it <= *limit))
+        };
+        round_trips.filter(|limit| step.after.leads() && suffices(limit)).min().unwrap_or(0)
+    }
+
     pub(super) fn on_reset(&mut self, member: MemberId) {
         self.peers.entry(member).or_default().down_after = Some(self.latest_round().1);
     }
@@ -102,6 +113,7 @@ impl Responses {
         peer.matched = peer.matched.max(result.map_or(Index(0), |id| id.index));
         peer.last_contact = now;
         if let Ok(at) = self.rounds.binary_search_by_key(&round, |(round, _)| *round) {
+            peer.round_trip = Some(now - self.rounds[at].1);
             // One tenth of a grant is the margin for clock drift.
             peer.lease = peer.lease.max(self.rounds[at].1 + promise * 9 / 10);
         }

@@ -142,7 +142,8 @@ impl StepCheckers {
         self.voting.check(step)?;
         let earlier_limit = self.timeout_limit.longest();
         let RaftState { term, last, commit, contact, .. } = step.after;
-        let state = Observed { term, last: last.index, commit, contact };
+        let round_trip = self.responses.round_trip(step);
+        let state = Observed { term, last: last.index, commit, contact, round_trip };
         let configured = (step.config.election_min, step.config.election_max);
         self.timeout_limit.observe(state, (step.now, step.now), configured);
         let limit = self.timeout_limit.longest();

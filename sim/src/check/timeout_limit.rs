@@ -2,7 +2,7 @@
 //!
 //! Only two things justify more than the configured timeouts. One is a term that has committed
 //! nothing, and it counts until a later term commits. The other is a commit that was slow in the
-//! last few seconds.
+//! last few seconds. Slow round trips of that time justify keeping a timeout, but no growth.
 
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{Index, Micros, Term};
@@ -24,6 +24,8 @@ pub struct Observed {
     pub commit: Index,
     /// Its last contact with the leader, or with a quorum if it leads.
     pub contact: Option<Contact>,
+    /// The round trip to a majority if it leads, and otherwise zero.
+    pub round_trip: Micros,
 }
 
 /// The model for one process.
@@ -36,8 +38,8 @@ pub struct TimeoutLimit {
     has_committed: bool,
     /// The last index of each uncommitted append and its time, in ascending order.
     appends: VecDeque<(Index, Micros)>,
-    /// When recent commits happened and the timeouts that they justify, the longest first.
-    commits: VecDeque<(Micros, Micros)>,
+    /// When recent commits and round trips happened and the timeouts that they justify, the longest first.
+    recent: VecDeque<(Micros, Micros)>,
     longest: Micros,
 }
 
@@ -66,8 +68,9 @@ impl TimeoutLimit {
         if state.commit > previous.commit {
             let appended_at = self.appends.front().map_or(since, |(_, at)| *at);
             self.appends.retain(|(last, _)| *last > state.commit);
-            self.on_commit(justified_by(now - appended_at.max(self.entered_at)), now);
+            self.justify(justified_by(now - appended_at.max(self.entered_at)), now);
         }
+        self.justify(justified_by(state.round_trip).min(self.longest), now);
         if state.term > previous.term {
             // A whole term may have passed between two observations.
             let failed_since = if self.has_committed { since } else { self.entered_at };
@@ -82,21 +85,21 @@ impl TimeoutLimit {
         }
     }
 
-    fn on_commit(&mut self, justified: Micros, now: Micros) {
-        while self.commits.back().is_some_and(|(_, earlier)| *earlier <= justified) {
-            self.commits.pop_back();
+    fn justify(&mut self, justified: Micros, now: Micros) {
+        while self.recent.back().is_some_and(|(_, earlier)| *earlier <= justified) {
+            self.recent.pop_back();
         }
-        self.commits.push_back((now, justified));
+        self.recent.push_back((now, justified));
         self.longest = self.longest.max(justified);
     }
 
     /// The replica has until its next contact to react to the first commit of a term.
     fn on_contact(&mut self, configured_max: Micros, now: Micros) {
-        while self.commits.front().is_some_and(|(at, _)| at + MEMORY < now) {
-            self.commits.pop_front();
+        while self.recent.front().is_some_and(|(at, _)| at + MEMORY < now) {
+            self.recent.pop_front();
         }
         if std::mem::replace(&mut self.has_committed, true) {
-            let justified = self.commits.front().map_or(0, |(_, justified)| *justified);
+            let justified = self.recent.front().map_or(0, |(_, justified)| *justified);
             self.longest = justified.max(configured_max);
         }
     }
@@ -117,7 +120,9 @@ mod tests {
         let commit = Index(commit);
         let own_term = commit > Index(0);
         let contact = Some(Contact { leader: MemberId(2), term, commit, own_term, at });
-        limit.observe(Observed { term, last: Index(last), commit, contact }, (at, at), CONFIGURED);
+        let round_trip = limit.previous.round_trip;
+        let state = Observed { term, last: Index(last), commit, contact, round_trip };
+        limit.observe(state, (at, at), CONFIGURED);
         limit.longest()
     }
 
@@ -128,6 +133,16 @@ mod tests {
         assert_eq!(failed, [300_000, 600_000, 1_200_000]);
         assert_eq!(step(limit, 3, [3, 1, 1]), 1_200_000);
         assert_eq!(step(limit, 4, [3, 1, 1]), 300_000);
+    }
+
+    #[test]
+    fn slow_round_trips_keep_the_limit_but_do_not_raise_it() {
+        let limit = &mut TimeoutLimit::default();
+        limit.previous.round_trip = 9 * SECOND;
+        assert_eq!(step(limit, 0, [1, 1, 0]), 300_000);
+        assert_eq!([1, 20].map(|second| step(limit, second, [1, 1, 1])), [6 * SECOND; 2]);
+        limit.previous.round_trip = 0;
+        assert_eq!(step(limit, 27, [1, 1, 1]), 300_000);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use super::ensure;
 use super::quorum::SAMPLE_EVERY;
 use crate::world::{MILLISECOND, World};
+use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{Micros, Term};
 use holdfast_host::Published;
@@ -43,11 +44,13 @@ impl Timeout {
         };
         let is_fresh = absent_at < fresh_from;
         let is_new_contact = std::mem::replace(&mut self.contact, status.contact) != status.contact;
+        let leads = status.role == RoleKind::Leader;
         let state = Observed {
             term: status.hard.term,
             last: status.last.index,
             commit: status.commit,
             contact: status.contact.filter(|_| is_new_contact && is_fresh),
+            round_trip: if leads { world.network.borrow().longest_round_trip() } else { 0 },
         };
         let configured = (timing.election_min_ms * MILLISECOND, world.setup.election());
         self.limit.observe(state, (self.unseen_from, now), configured);

@@ -143,6 +143,12 @@ impl Network {
         }
     }
 
+    /// The longest round trip that the links have now.
+    pub(crate) fn longest_round_trip(&self) -> Micros {
+        let delays = self.links.iter().flatten().map(|it| it.extra_latency + it.longest_queue);
+        2 * delays.max().unwrap_or(0) + 3 * self.latency
+    }
+
     /// Breaks every connection of a machine.
     pub(crate) fn reset(&mut self, machine: usize) {
         for other in 0..self.links.len() {
