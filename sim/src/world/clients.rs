@@ -205,6 +205,16 @@ impl<S: Subject> WorldOf<S> {
         self.queue.push(at, Event::RunClient { client, turn });
     }
 
+    /// Drops the operation that an idle client has scheduled. A tape has only one time for each operation, so it must
+    /// not be scheduled again.
+    pub(super) fn skip_scheduled_operation(&mut self, client: usize) {
+        let c = &mut self.clients.all[client];
+        if c.work.is_none() {
+            c.operation = c.operation.saturating_add(1);
+            self.next_operation(client);
+        }
+    }
+
     /// Counts a finished operation and schedules the next one.
     fn finish_operation(&mut self, client: usize) {
         let c = &mut self.clients.all[client];

@@ -369,6 +369,7 @@ impl<S: Subject> WorldOf<S> {
             self.nodes[node].kept_down = false;
         }
         for client in 0..self.setup.clients {
+            self.skip_scheduled_operation(client);
             if let Some((ticket, ..)) = self.clients.pending_call(client) {
                 self.on_client_timeout(client, ticket);
             }
