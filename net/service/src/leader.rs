@@ -7,7 +7,7 @@ use holdfast_node::client::Answer;
 use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::store::require_serving;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Pending {
 
 impl Relay {
     /// Sends the request to the leader with this node's credentials, so the caller must already be authorized.
-    /// Returns `None` if no other node is known to lead, or if it does not respond.
+    /// Returns `None` if no other node is known to lead, or if it does not respond to this node.
     pub(super) async fn send(
         &self,
         node: &Node,
@@ -67,12 +67,14 @@ impl Relay {
     ) -> Option<Answer> {
         let (path, endpoint) = (self.0.as_ref()?, leader(node)?);
         let proof = node.sign_request(&method, path).await;
+        let is_signed = proof.is_some();
         let answer = node.http.once_as(proof, &endpoint, method, path, within).await;
-        answer
-            .inspect_err(|error| {
-                tracing::debug!("the leader did not respond to a relayed request: {error}")
-            })
-            .ok()
+        let answer = answer.inspect_err(|error| {
+            tracing::debug!("the leader did not respond to a relayed request: {error}")
+        });
+        // Members without a peer token get their key just after the bootstrap. Until then, this node is the one that is
+        // rejected, and not its caller.
+        answer.ok().filter(|answer| is_signed || answer.status != StatusCode::UNAUTHORIZED)
     }
 
     /// Returns the leader's response, or `None` once this node leads and has received responses from the members.
