@@ -44,7 +44,7 @@ jobs:
     timeout-minutes: ${{ matrix.part == 'change' && 180 || 360 }}
     # .ci/run installs Debian packages as root, and its fault tests create namespaces and mount file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -72,7 +72,7 @@ jobs:
           path: |
             /usr/local/cargo/registry
             target/tools
-          key: tools-${{ matrix.part }}-${{ hashFiles('Cargo.lock', '.ci/run', '.ci/cross', 'net/scripts/etcd/install') }}
+          key: tools-${{ matrix.part }}-${{ hashFiles('Cargo.lock', '.ci/run', 'net/scripts/etcd/install') }}
       - if: matrix.part == 'change'
         run: bash .ci/run
         env:

@@ -26,7 +26,7 @@ jobs:
       # A binary needs the glibc that it was built with, or a newer one. Debian 12 has an older one than the runner.
       - name: Build the binaries and the Debian package
         run: |
-          docker run --rm --volume "$PWD:/source" --workdir /source rust:1.95-bookworm bash -euc '
+          docker run --rm --volume "$PWD:/source" --workdir /source rust:1.100-bookworm bash -euc '
             apt-get update -qq
             apt-get install -y -qq --no-install-recommends build-essential debhelper
             cargo build --locked --profile dist -p holdfast-net

@@ -317,8 +317,8 @@ fn oversized_command_is_rejected_locally() {
 fn store_replays_log_after_transient_fault() {
     let mut world = cluster(3);
     write(&mut world, 0, 30);
-    for node in 0..3 {
-        world.members[node].machine.fail_writes(5);
+    for member in &mut world.members {
+        member.machine.fail_writes(5);
     }
     write(&mut world, 1, 30);
     advance(&mut world, 10 * SECOND);

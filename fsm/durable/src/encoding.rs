@@ -4,17 +4,23 @@
 //! would stop every replica at once, so this crate uses postcard, which has none.
 
 use holdfast_consensus::codec::CodecError;
+use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::convert::Infallible;
 use std::io::{self, Write};
+
+/// The error of decoding a slice.
+pub(crate) type SliceError = DeserializerError<UnexpectedEnd, Infallible>;
 
 /// Appends the encoding of `value` to `prefix`. `what` names the value in errors.
 pub(crate) fn append<T: Serialize>(
     what: &'static str,
-    prefix: Vec<u8>,
+    mut prefix: Vec<u8>,
     value: &T,
 ) -> Result<Vec<u8>, CodecError> {
-    postcard::to_extend(value, prefix).map_err(|error| unencodable(what, error))
+    postcard::to_extend(value, &mut prefix).map_err(|error| unencodable(what, error))?;
+    Ok(prefix)
 }
 
 pub(crate) fn unencodable(what: &'static str, error: impl std::fmt::Display) -> CodecError {
@@ -23,10 +29,10 @@ pub(crate) fn unencodable(what: &'static str, error: impl std::fmt::Display) -> 
 
 /// Writes the encoding of a part of the state, and returns its length.
 pub(crate) fn write<T: Serialize>(writer: &mut impl Write, value: &T) -> io::Result<u64> {
-    let mut output = Output { writer, len: 0, result: Ok(()) };
-    let encoded = postcard::serialize_with_flavor(value, &mut output);
-    output.result?;
-    encoded.map(|()| output.len).map_err(invalid)
+    postcard::serialize_with_flavor(value, Output { writer, len: 0 }).map_err(|error| match error {
+        SerializerError::PushError(error) => error,
+        error => invalid(error),
+    })
 }
 
 /// Marks an error as one of the state's type rather than of the disk.
@@ -37,30 +43,45 @@ pub(crate) fn invalid(error: impl std::fmt::Display) -> io::Error {
     )
 }
 
-/// Keeps the I/O error, which postcard's own writer discards.
+/// Passes the encoding on to a writer, and counts its bytes.
 struct Output<W> {
     writer: W,
     len: u64,
-    result: io::Result<()>,
 }
 
-impl<W: Write> postcard::ser_flavors::Flavor for &mut Output<W> {
-    type Output = ();
+impl<W: Write> postcard::ser_flavors::Flavor for Output<W> {
+    type Output = u64;
+    type PushError = io::Error;
+    type FinalizeError = Infallible;
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.len += bytes.len() as u64;
-        self.writer.write_all(bytes).map_err(|error| {
-            self.result = Err(error);
-            postcard::Error::SerializeBufferFull
-        })
+        self.writer.write_all(bytes)
     }
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> io::Result<()> {
         self.try_extend(&[byte])
     }
 
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
+    fn finalize(self) -> Result<u64, Infallible> {
+        Ok(self.len)
+    }
+}
+
+/// Decodes a value from the start of `bytes`, and returns it with the rest.
+pub(crate) fn take<'a, T: DeserializeOwned>(
+    what: &'static str,
+    bytes: &'a [u8],
+) -> Result<(T, &'a [u8]), CodecError> {
+    postcard::take_from_bytes(bytes)
+        .map_err(|error| CodecError::Malformed { what, why: describe(&error) })
+}
+
+/// Postcard's own messages are only the names of its variants.
+fn describe(error: &SliceError) -> String {
+    match error {
+        SliceError::Decode(DecodeError::Pop(UnexpectedEnd)) => "it ends too early".to_owned(),
+        error => format!("it does not match its type ({error})"),
     }
 }
 
@@ -69,9 +90,8 @@ pub(crate) fn decode<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
 ) -> Result<T, CodecError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(CodecError::Trailing { what, extra: rest.len() }),
-        Err(error) => Err(CodecError::Malformed { what, why: error.to_string() }),
+    match take(what, bytes)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(CodecError::Trailing { what, extra: rest.len() }),
     }
 }

@@ -5,10 +5,12 @@
 //! functions must never change.
 
 use crate::cbor::DEPTH_MAX;
-use postcard::{Error, Result};
+use serde::de::value::Error;
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::collections::VecDeque;
+
+type Result<T> = std::result::Result<T, Error>;
 
 /// Every `Some` is a level here. A value beyond this depth cannot be stored, and must not overflow the stack first.
 const LEVELS_MAX: usize = 8 * DEPTH_MAX;
@@ -88,7 +90,7 @@ impl<const NAMED: bool> Parts<'_, NAMED> {
 
     fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<()> {
         if self.hasher.depth > LEVELS_MAX {
-            return Err(Error::SerializeBufferFull);
+            return Err(ser::Error::custom("the value is nested too deeply"));
         }
         let part = part.serialize(self.hasher)?;
         self.hash = match self.is_ordered {

@@ -3,15 +3,20 @@
 //! The description comes from what each type asks of a deserializer. Types with `untagged`, `tag` or `flatten` ask for
 //! nothing specific, so only `VERSION` shows a change inside them.
 
+use crate::encoding::SliceError as Error;
 use crate::hash::mix;
 use crate::protocol::Protocol;
-use postcard::{Error, Result};
 use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 use std::any::type_name;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+
+type Result<T> = std::result::Result<T, Error>;
+
+/// Ends an attempt of a [`Trace`]. Nobody reads the error, so any will do.
+const STOP: Error = Error::UnsupportedDeserAny;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schema {
@@ -106,7 +111,7 @@ impl Trace {
             self.names.insert((checksum(&self.parents.concat()), checksum(name)));
             self.hash = mix(self.hash, checksum(name).into());
         }
-        Err(Error::WontImplement)
+        Err(STOP)
     }
 
     fn named(&mut self, name: &'static str) -> &mut Self {
@@ -206,7 +211,7 @@ impl de::MapAccess<'static> for Part<'_> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'static>>(&mut self, seed: S) -> Result<S::Value> {
-        seed.deserialize(&mut *self.trace).and(Err(Error::WontImplement))
+        seed.deserialize(&mut *self.trace).and(Err(STOP))
     }
 
     fn next_entry<K: Deserialize<'static>, V: Deserialize<'static>>(
@@ -233,7 +238,7 @@ impl de::VariantAccess<'static> for Part<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<()> {
-        Err(Error::WontImplement)
+        Err(STOP)
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'static>>(mut self, seed: S) -> Result<S::Value> {

@@ -61,7 +61,7 @@ pub(crate) fn encode_within<T: Value>(
 }
 
 pub(crate) fn encode_defaults<T: Value>(item: &[u8], accepts_samples: bool) -> Result<Vec<u8>> {
-    postcard::to_allocvec(&defaults::find::<T>(item, accepts_samples)?).map_err(Error::new)
+    postcard::to_vec(&defaults::find::<T>(item, accepts_samples)?).map_err(Error::new)
 }
 
 /// Like [`encode`], without names. The hash keeps a changed type from misreading it.

@@ -7,6 +7,7 @@
 //! A member announces its build as `RELEASE+NAME.FINGERPRINT`, where NAME is the checksum of the
 //! application's name.
 
+use crate::encoding::SliceError;
 use crate::protocol::Protocol;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use thiserror::Error;
@@ -142,15 +143,15 @@ struct VariantProbe<'a> {
 }
 
 impl<'de> de::EnumAccess<'de> for VariantProbe<'_> {
-    type Error = postcard::Error;
+    type Error = SliceError;
     /// No variant is ever returned, so any type will do.
-    type Variant = <de::value::U32Deserializer<postcard::Error> as de::EnumAccess<'de>>::Variant;
+    type Variant = <de::value::U32Deserializer<SliceError> as de::EnumAccess<'de>>::Variant;
 
     fn variant_seed<S: DeserializeSeed<'de>>(
         self,
         seed: S,
-    ) -> postcard::Result<(S::Value, Self::Variant)> {
-        let variant: postcard::Result<_> =
+    ) -> Result<(S::Value, Self::Variant), SliceError> {
+        let variant: Result<_, SliceError> =
             seed.deserialize(u32::from(self.variant).into_deserializer());
         *self.is_accepted = variant.is_ok();
         Err(de::Error::custom("no data"))
@@ -158,9 +159,9 @@ impl<'de> de::EnumAccess<'de> for VariantProbe<'_> {
 }
 
 impl<'de> Deserializer<'de> for VariantProbe<'_> {
-    type Error = postcard::Error;
+    type Error = SliceError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> postcard::Result<V::Value> {
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, SliceError> {
         Err(de::Error::custom("no data"))
     }
 
@@ -169,7 +170,7 @@ impl<'de> Deserializer<'de> for VariantProbe<'_> {
         _: &str,
         _: &[&str],
         visitor: V,
-    ) -> postcard::Result<V::Value> {
+    ) -> Result<V::Value, SliceError> {
         visitor.visit_enum(self)
     }
 

@@ -431,7 +431,7 @@ fn sector_hash(sector: usize, bytes: &[u8; SECTOR]) -> u64 {
     if *bytes == [0; SECTOR] {
         return 0;
     }
-    let words = bytes.chunks_exact(8).map(|w| w.try_into().map_or(0, u64::from_le_bytes));
+    let words = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
     mix(words.fold(sector as u64 + 1, mix), 0x5ec7)
 }
 
