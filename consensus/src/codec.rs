@@ -99,6 +99,7 @@ pub fn decode_prefix<T: DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn values_decode_at_every_limit_boundary() {
@@ -130,6 +131,6 @@ mod tests {
     #[test]
     fn oversized_value_is_not_encoded() {
         let rejected = encode("text", &"x".repeat(DECODE_MAX_BYTES));
-        assert!(matches!(rejected, Err(CodecError::Unencodable { what: "text", .. })));
+        assert_matches!(rejected, Err(CodecError::Unencodable { what: "text", .. }));
     }
 }

@@ -8,6 +8,7 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::{CONFIRM_QUESTION_MAX, Confirmation, Message, Outcome};
 use holdfast_consensus::types::{Index, MemberId, Term, Ticket};
+use std::assert_matches;
 
 fn cluster(size: u64) -> World {
     let mut world = World::new(23, size, config(MemberId(1)));
@@ -235,7 +236,7 @@ fn replies_slower_than_retransmission_complete_reads_and_queries() {
     assert!(world.intercepted.len() >= 2, "the requests were sent again");
     slow.into_iter().for_each(|(from, to, reply)| world.deliver(from, to, reply));
     advance(&mut world, 10 * MS);
-    assert!(matches!(world.outcomes.get(&read), Some(Outcome::Ready { .. })), "the read is served");
+    assert_matches!(world.outcomes.get(&read), Some(Outcome::Ready { .. }), "the read is served");
     assert_confirmed(&world, confirm, false);
 }
 

@@ -20,6 +20,7 @@ use holdfast_consensus::message::{CONFIRM_QUESTION_MAX, Outcome};
 use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, SnapshotStore};
 use holdfast_consensus::types::{Index, LogId, MemberId};
+use std::assert_matches;
 
 fn other_than(node: usize) -> usize {
     (node + 1) % 3
@@ -237,7 +238,7 @@ fn leadership_moves_on_request() {
     world.call(leader, Call::Transfer { to: MemberId(target as u64 + 1) });
     advance(&mut world, SECOND);
     assert_eq!(world.leader(), Some(target), "the target leads");
-    assert!(matches!(world.last_outcome, Some(Outcome::Ready { .. })), "{:?}", world.last_outcome);
+    assert_matches!(world.last_outcome, Some(Outcome::Ready { .. }), "{:?}", world.last_outcome);
     world.call(leader, Call::Transfer { to: MemberId(leader as u64 + 1) });
     let rejected =
         Outcome::NotCommitted(Refusal::NotLeader { hint: Some(MemberId(target as u64 + 1)) });
@@ -351,7 +352,7 @@ fn failing_store_stops_replica_after_timeout() {
     assert!(why.contains("store failed"), "{why}");
     advance(&mut world, 15 * SECOND);
     let reason = world.members[follower].stopped.clone();
-    assert!(matches!(reason, Some(StopReason::StoreRefused { .. })), "{reason:?}");
+    assert_matches!(reason, Some(StopReason::StoreRefused { .. }));
     write(&mut world, leader, 5);
     assert_eq!(world.acked.len(), 10, "the other members continue");
 }
@@ -418,7 +419,7 @@ fn failing_log_has_limited_reopens() {
         advance(&mut world, SECOND);
     }
     let reason = world.members[follower].stopped.clone();
-    assert!(matches!(reason, Some(StopReason::Log(_))), "{reason:?}");
+    assert_matches!(reason, Some(StopReason::Log(_)));
     assert_eq!(world.stats.get("log-reopened"), 10, "{:?}", world.stats);
     assert_eq!(world.acked.len(), 90, "the other members continue");
 }

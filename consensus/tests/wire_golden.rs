@@ -16,6 +16,7 @@ use holdfast_consensus::{
     Ticket, TransferId, codec,
 };
 use proptest::prelude::*;
+use std::assert_matches;
 use std::fmt::Write as _;
 
 fn hex(bytes: &[u8]) -> String {
@@ -318,7 +319,7 @@ fn bad_header_reports_invalid_field() {
     assert_eq!(change(0, b"HTTP"), Err(FrameError::Magic(*b"HTTP")));
     assert_eq!(change(4, &[2, 0]), Err(FrameError::Version { theirs: 2 }));
     assert_eq!(change(6, &[3]), Err(FrameError::Kind(3)));
-    assert!(matches!(change(7, &[1]), Err(FrameError::Malformed(_))));
+    assert_matches!(change(7, &[1]), Err(FrameError::Malformed(_)));
     assert_eq!(change(56, &too_long), Err(FrameError::TooLong { len: FRAME_BODY_MAX + 1 }));
     assert_eq!(change(56, &[255; 4]), Err(FrameError::TooLong { len: u32::MAX as usize }));
 }

@@ -9,6 +9,7 @@ use holdfast_consensus::{
     Body, CorruptEntry, Entry, Identity, Index, LogId, MemberId, Membership, Term,
 };
 use proptest::prelude::*;
+use std::assert_matches;
 use std::fmt::Write as _;
 
 fn hex(bytes: &[u8]) -> String {
@@ -98,7 +99,7 @@ fn invalid_repair_lists_are_rejected() {
     ];
     for message in over {
         let rejected = wire::encode_message(&message);
-        assert!(matches!(rejected, Err(FrameError::Malformed(_))), "{message:?}: {rejected:?}");
+        assert_matches!(rejected, Err(FrameError::Malformed(_)), "{message:?}: {rejected:?}");
     }
     // The list length follows the head length (4 bytes), the variant (4) and the request id (8).
     for count in [limit + 1, u64::MAX] {
@@ -107,7 +108,7 @@ fn invalid_repair_lists_are_rejected() {
             Message::RepairReply { ask: 1, entries: commands(3) },
         ] {
             let decoded = wire::decode_message(&with_list_length(&message, 16, count));
-            assert!(matches!(decoded, Err(FrameError::Codec(_))), "{decoded:?}");
+            assert_matches!(decoded, Err(FrameError::Codec(_)));
         }
     }
 }

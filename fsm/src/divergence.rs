@@ -77,6 +77,7 @@ mod tests {
     use super::*;
     use crate::startup::decision::StoreFacts;
     use crate::startup::open::facts;
+    use std::assert_matches;
 
     #[test]
     fn diverged_store_is_rebuilt_even_after_an_earlier_rebuild() {
@@ -85,11 +86,11 @@ mod tests {
         assert_eq!(contradicted(&disk, "others differ").unwrap(), Contradicted::Rebuilt);
         let options = StoreOptions::small(holdfast_consensus::ClusterId(1), 1);
         let found = facts(&disk, &options).unwrap();
-        assert!(matches!(&found, StoreFacts::Untrusted(why) if why.contains("others differ")));
+        assert_matches!(&found, StoreFacts::Untrusted(why) if why.contains("others differ"));
         let files = ["store/meta.redb", "store/stale-1.redb"].map(|p| (p.to_owned(), vec![1]));
         let disk = MemDisk::from_files(files.into());
         assert_eq!(contradicted(&disk, "again").unwrap(), Contradicted::Rebuilt);
         let found = facts(&disk, &options).unwrap();
-        assert!(matches!(&found, StoreFacts::Untrusted(why) if why.contains("again")));
+        assert_matches!(&found, StoreFacts::Untrusted(why) if why.contains("again"));
     }
 }

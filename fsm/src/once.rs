@@ -229,6 +229,7 @@ mod tests {
     use super::*;
     use crate::store::{Store, StoreOptions};
     use holdfast_consensus::{Body, ClusterId, LogId};
+    use std::assert_matches;
 
     fn ticket(key: u64, request: u64) -> Ticket {
         Ticket { key, request }
@@ -280,7 +281,7 @@ mod tests {
                 ticket(1, 1),
                 later,
             );
-            assert!(matches!(found, Some(OnceAnswer::Before { index: 3, .. })), "{found:?}");
+            assert_matches!(found, Some(OnceAnswer::Before { index: 3, .. }));
             sweep(rows, 2 * later).expect("swept");
             assert_eq!(rows.count(TableId::Sessions), 0);
         });

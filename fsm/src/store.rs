@@ -32,7 +32,7 @@ pub(crate) const NEW_FILE: &str = "store/new.redb";
 
 /// True for a name such as `stale-1.redb`. Any other name may belong to an operator's own copy.
 pub(crate) fn is_numbered_store(name: &str, prefix: &str) -> bool {
-    let number = name.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(".redb"));
+    let number = name.strip_circumfix(prefix, ".redb");
     number.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 

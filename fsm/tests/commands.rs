@@ -7,6 +7,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, Index};
 use holdfast_fsm::{Answer, Command, Current, Rule, SESSION_TTL, SESSIONS_MAX};
+use std::assert_matches;
 
 #[test]
 fn topic_is_created_once_with_its_index_as_incarnation() {
@@ -168,7 +169,7 @@ fn least_recently_used_sessions_are_evicted() {
     let expired = apply_one(&mut machine, session(2, 1), &create("b"));
     assert_eq!(expired, Answer::SessionExpired, "the least recently used session is evicted");
     let kept = apply_one(&mut machine, session(1, 2), &create("b"));
-    assert!(matches!(kept, Answer::TopicCreated { .. }), "the recently used session is kept");
+    assert_matches!(kept, Answer::TopicCreated { .. }, "the recently used session is kept");
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn conflicting_entry_at_applied_index_is_a_fault() {
     let mut other = command(1, None, &create("b"));
     other.id.term = holdfast_consensus::Term(2);
     let fault = machine.apply(&run(vec![other]), &mut Vec::new()).unwrap_err();
-    assert!(matches!(&fault, StoreFault::Untrusted(why) if why.contains("t1.i1")), "{fault}");
+    assert_matches!(&fault, StoreFault::Untrusted(why) if why.contains("t1.i1"));
 }
 
 #[test]

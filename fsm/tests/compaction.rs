@@ -8,6 +8,7 @@ use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_fsm::{Compaction, Metastore, StoreOptions, Trust};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::Op;
+use std::assert_matches;
 
 fn file_bytes(machine: &Metastore<MemDisk>) -> u64 {
     machine.view().file_bytes().expect("the store is open")
@@ -24,7 +25,7 @@ fn file_shrinks_after_deletes_without_blocking_reads_or_writes() {
     assert_eq!(finish(&mut machine, &all).0, all.len() as u64);
 
     let reports: Vec<_> = reports.try_iter().collect();
-    assert!(matches!(reports[..], [Compaction::Done { .. }]), "{reports:?}");
+    assert_matches!(reports[..], [Compaction::Done { .. }], "{reports:?}");
     assert!(file_bytes(&machine) <= before / 2, "{before} to {}", file_bytes(&machine));
     assert_eq!(machine.applied().digest, expected(&all));
     view.verify_digest().unwrap();
@@ -51,7 +52,7 @@ fn requested_compaction_runs_and_reports_outcome() {
         feed(&mut machine, &all.take(count), 64);
         machine.checkpoint().expect("a checkpoint");
     }
-    assert!(matches!(outcome.get(), Some(Compaction::Done { .. })), "{outcome:?}");
+    assert_matches!(outcome.get(), Some(Compaction::Done { .. }), "{outcome:?}");
     assert!(!Metastore::<MemDisk>::wants_checkpoint(&view));
     view.verify_digest().unwrap();
 }
@@ -64,13 +65,13 @@ fn failed_compaction_is_reported_and_retried() {
         let (mut machine, reports) = emptied(&disk, &all);
         disk.fail_next(op, "new.redb");
         assert_eq!(finish(&mut machine, &all).0, all.len() as u64, "{op:?}");
-        assert!(matches!(reports.try_recv(), Ok(Compaction::Failed(_))), "{op:?}");
+        assert_matches!(reports.try_recv(), Ok(Compaction::Failed(_)), "{op:?}");
         assert!(!disk.files().contains_key("store/new.redb"), "{op:?}");
         for _ in 0..80 {
             apply_one(&mut machine, None, &put("small", "x"));
             machine.checkpoint().unwrap();
         }
-        assert!(matches!(reports.try_recv(), Ok(Compaction::Done { .. })), "{op:?}");
+        assert_matches!(reports.try_recv(), Ok(Compaction::Done { .. }), "{op:?}");
     }
 }
 

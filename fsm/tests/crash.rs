@@ -10,6 +10,7 @@ use holdfast_consensus::{Index, LogId};
 use holdfast_fsm::{Command, Metastore, OpenError, ReadError, StoreOptions};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, Op};
+use std::assert_matches;
 
 #[test]
 fn replay_after_kill_applies_nothing_twice() {
@@ -102,12 +103,9 @@ fn failed_sync_discards_the_file() {
     machine.apply(&all.take(60), &mut Vec::new()).unwrap();
     disk.fail_next(Op::Sync, "meta.redb");
     let fault = machine.checkpoint().unwrap_err();
-    assert!(
-        matches!(&fault, StoreFault::Poisoned { detail } if detail.contains("sync")),
-        "{fault}"
-    );
+    assert_matches!(&fault, StoreFault::Poisoned { detail } if detail.contains("sync"));
     let closed = machine.apply(&all, &mut Vec::new()).unwrap_err();
-    assert!(matches!(closed, StoreFault::Poisoned { .. }));
+    assert_matches!(closed, StoreFault::Poisoned { .. });
     let reopened = machine.reopen().unwrap();
     assert_eq!(reopened.last, LogId::default(), "the store is empty, and the log is replayed");
     assert_eq!(reopened.durable, LogId::default());
@@ -132,13 +130,13 @@ fn failed_write_reopens_at_last_checkpoint() {
     assert_eq!(before.last.index, Index(60));
     disk.fail_next(Op::Write, "meta.redb");
     machine.checkpoint().unwrap_err();
-    assert!(matches!(view.held(), Err(ReadError::Closed { .. })), "no reads from a closed store");
+    assert_matches!(view.held(), Err(ReadError::Closed { .. }), "no reads from a closed store");
     let reopened = machine.reopen().unwrap();
     assert_eq!(reopened.last.index, Index(40));
     let catching_up = ReadError::CatchingUp { applied: Index(40), needed: Index(60) };
     assert_eq!(view.held().unwrap_err(), catching_up, "reads never go back in time");
     machine.apply(&all.take(59), &mut Vec::new()).unwrap();
-    assert!(matches!(view.held(), Err(ReadError::CatchingUp { .. })));
+    assert_matches!(view.held(), Err(ReadError::CatchingUp { .. }));
     machine.apply(&all.take(60), &mut Vec::new()).unwrap();
     let after = view.held().unwrap();
     assert_eq!((after.last, after.digest), (before.last, before.digest));
@@ -170,7 +168,7 @@ fn full_disk_is_reported_and_recoverable() {
             machine.apply(&one, &mut Vec::new()).and_then(|_| machine.checkpoint()).err()
         })
         .expect("the disk is full");
-    assert!(matches!(fault, StoreFault::Full { .. }), "{fault}");
+    assert_matches!(fault, StoreFault::Full { .. });
     assert!(machine.apply(&all, &mut Vec::new()).is_err(), "closed until it is reopened");
     disk.set_budget(None);
     machine.reopen().unwrap();
@@ -204,11 +202,11 @@ fn store_of_other_cluster_or_epoch_is_rejected_unmodified() {
     let (before, trace) = (disk.files(), disk.trace_hash());
     let other = StoreOptions { cluster: holdfast_consensus::ClusterId(9), ..options() };
     let rejected = Metastore::open(disk.clone(), other).unwrap_err();
-    assert!(matches!(rejected, OpenError::OtherCluster { .. }), "{rejected}");
+    assert_matches!(rejected, OpenError::OtherCluster { .. });
     assert!(rejected.to_string().contains("Move the file aside"));
     let other = StoreOptions { epoch: 2, ..options() };
     let rejected = Metastore::open(disk.clone(), other).unwrap_err();
-    assert!(matches!(rejected, OpenError::OtherEpoch { .. }), "{rejected}");
+    assert_matches!(rejected, OpenError::OtherEpoch { .. });
     let header = Metastore::inspect(&disk, &options()).unwrap().unwrap();
     assert_eq!(header.last.index, Index(1));
     assert_eq!((disk.files(), disk.trace_hash()), (before, trace), "nothing was written");
@@ -231,8 +229,8 @@ fn corrupt_store_is_rejected_at_open() {
         file[at] ^= 1;
     }
     let rejected = Metastore::open(MemDisk::from_files(files), options()).unwrap_err();
-    assert!(matches!(rejected, OpenError::Untrusted(_)), "{rejected}");
+    assert_matches!(rejected, OpenError::Untrusted(_));
     let empty = MemDisk::from_files([("store/meta.redb".to_owned(), Vec::new())].into());
     let rejected = Metastore::open(empty, options()).unwrap_err();
-    assert!(matches!(rejected, OpenError::Untrusted(_)), "{rejected}");
+    assert_matches!(rejected, OpenError::Untrusted(_));
 }

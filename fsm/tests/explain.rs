@@ -12,6 +12,7 @@ use holdfast_fsm::startup::decision::StoreFacts;
 use holdfast_fsm::{Plan, StoreOptions};
 use holdfast_log::MemDisk;
 use holdfast_partitions::plane::PartitionStorage;
+use std::assert_matches;
 
 fn without(files: &Files, prefix: &str) -> Files {
     files
@@ -121,7 +122,7 @@ fn explain_describes_intact_directory() {
     let report = explained.log.expect("the log is verified");
     assert!(report.healthy() && report.last.index == Index(40), "{report:?}");
     assert_eq!(explained.identity.map(|identity| identity.name), Some("n1".to_owned()));
-    assert!(matches!(explained.store, Some(StoreFacts::Holds(last)) if last.index == Index(30)));
+    assert_matches!(explained.store, Some(StoreFacts::Holds(last)) if last.index == Index(30));
     let End::Runs { plan, recovered, status } = explained.end else { panic!("it runs") };
     assert_eq!(plan, Plan::Replay { from: Index(31) });
     assert_eq!(recovered.boot, 2, "the boot counter of the predicted start");

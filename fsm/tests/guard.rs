@@ -17,6 +17,7 @@ use holdfast_log::MemDisk;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_partitions::guard::{AppliedCaughtUp, CONTACT_MAX_AGE, Claim, Guard, Keep, Permit};
 use holdfast_partitions::guard::{Proof, RuntimeStatus, Verdict, inquiry, local};
+use std::assert_matches;
 
 type Machine = Metastore<MemDisk>;
 /// An expected result code, and the change that causes it.
@@ -448,7 +449,7 @@ fn rebuilt_store_gives_no_permit_until_snapshot_install() {
     disk.open("store/meta.redb", Mode::CreateNew).unwrap().write_at(0, b"rot").unwrap();
     let home = DataDir::open(disk.clone(), &options).unwrap();
     let mut started = start(home, disk, common::options()).unwrap();
-    assert!(matches!(started.plan, Plan::SetAside { .. }));
+    assert_matches!(started.plan, Plan::SetAside { .. });
     let view = started.store.view();
     verify_store(&view);
     assert_eq!(view.trust().unwrap(), Trust::Rebuilt);

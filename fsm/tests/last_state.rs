@@ -11,6 +11,7 @@ use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_log::restore::install_snapshot;
 use holdfast_log::{HomeError, HomeOptions, LogOptions, MemDisk, Overlay};
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 /// The last entry of a deposed leader, which has committed only its first one.
@@ -58,12 +59,12 @@ fn a_failed_read_of_the_only_copy_is_told_from_corruption() {
     let disk = MemDisk::from_files(files.clone());
     disk.fail_after(Op::Read, STORE_FILE, 1);
     let error = read_last_entry(&disk, true).unwrap_err();
-    assert!(matches!(error, BackupError::Home(HomeError::Disk(_))), "{error:?}");
+    assert_matches!(error, BackupError::Home(HomeError::Disk(_)));
     assert_eq!(last_entry(&disk, true), Some(SNAPSHOT));
 
     files.get_mut(STORE_FILE).unwrap().fill(1);
     let error = read_last_entry(&MemDisk::from_files(files), true).unwrap_err();
-    assert!(matches!(error, BackupError::Refused(_)), "{error:?}");
+    assert_matches!(error, BackupError::Refused(_));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::{MemDisk, RealDisk};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Permit};
 use holdfast_partitions::plane::{Cursor, PartitionStorage, Place, PlaneError};
+use std::assert_matches;
 
 type Machine = Metastore<MemDisk>;
 
@@ -97,10 +98,10 @@ fn copy_is_created_with_stamp_and_listed() {
     assert_eq!(found.len(), 1);
     assert_eq!((&found[0].place, &found[0].stamp), (&place, &Ok(copy.clone())));
     let other = CopyStamp { volume: VolumeId(9), ..copy.clone() };
-    assert!(matches!(storage.create(&other), Err(PlaneError::Foreign(_))));
+    assert_matches!(storage.create(&other), Err(PlaneError::Foreign(_)));
     let mut other = copy;
     other.topic.cluster = ClusterId(9);
-    assert!(matches!(storage.create(&other), Err(PlaneError::Foreign(_))));
+    assert_matches!(storage.create(&other), Err(PlaneError::Foreign(_)));
 }
 
 #[test]
@@ -204,10 +205,10 @@ fn directory_with_changed_stamp_is_kept() {
     assert!(listed.iter().any(|f| matches!(&f.stamp, Err(Keep::BadStamp(_)))), "{listed:?}");
     file.write_at(20, b"rot").unwrap();
     let granted = permit(Claim::CopyGone(copy.clone()), &view);
-    assert!(matches!(storage.trash(granted, &view), Err(Keep::BadStamp(_))));
+    assert_matches!(storage.trash(granted, &view), Err(Keep::BadStamp(_)));
     disk.unlink(&stamp).unwrap();
     let granted = permit(Claim::CopyGone(copy.clone()), &view);
-    assert!(matches!(storage.trash(granted, &view), Err(Keep::BadStamp(_))));
+    assert_matches!(storage.trash(granted, &view), Err(Keep::BadStamp(_)));
     let swept = storage.sweep(Guard::new(), &view, &healthy_status(&view)).unwrap();
     assert!(
         swept
@@ -239,12 +240,12 @@ fn trash_waits_for_writers_and_blocks_new_ones() {
     let inside = lease.enter().unwrap();
     let claim = || Claim::CopyGone(copy.clone());
     assert_eq!(storage.trash(permit(claim(), &view), &view), Err(Keep::InUse));
-    assert!(matches!(lease.enter(), Err(PlaneError::Closed(_))), "closed from the first try on");
-    assert!(matches!(storage.lease(&copy), Err(PlaneError::Closed(_))));
+    assert_matches!(lease.enter(), Err(PlaneError::Closed(_)), "closed from the first try on");
+    assert_matches!(storage.lease(&copy), Err(PlaneError::Closed(_)));
     drop(inside);
     storage.trash(permit(claim(), &view), &view).expect("empty now");
-    assert!(matches!(lease.enter(), Err(PlaneError::Closed(_))), "it stays closed");
-    assert!(matches!(storage.lease(&copy), Err(PlaneError::Missing(_))));
+    assert_matches!(lease.enter(), Err(PlaneError::Closed(_)), "it stays closed");
+    assert_matches!(storage.lease(&copy), Err(PlaneError::Missing(_)));
 }
 
 #[test]
@@ -285,7 +286,7 @@ fn live_copy_is_restored_from_trash() {
     storage
         .trash(permit_from_later_state(&copy), &view)
         .expect("the state that proved it was ahead");
-    assert!(matches!(storage.create(&copy), Err(PlaneError::InTrash(_))), "it is not recreated");
+    assert_matches!(storage.create(&copy), Err(PlaneError::InTrash(_)), "it is not recreated");
     let kept = Guard::new().prove(Claim::CopyGone(copy.clone()), &view, &healthy_status(&view));
     assert_eq!(kept.unwrap_err().code(), "live", "reaping proves again");
     let place = storage.put_back(&copy, &view).expect("put back");
@@ -376,7 +377,7 @@ fn cursor_only_advances_unless_replaced_with_permit() {
     let mut wrong = to.clone();
     wrong.parent.incarnation = 77;
     let stale = storage.replace_cursor(granted, &view, &copy, &child, Some(&seen), &wrong);
-    assert!(matches!(stale, Err(Keep::BadStamp(_))), "offsets of another parent");
+    assert_matches!(stale, Err(Keep::BadStamp(_)), "offsets of another parent");
     let granted = confirmed(claim(), &view).unwrap();
     storage.replace_cursor(granted, &view, &copy, &child, Some(&seen), &to).expect("replaced");
     assert_eq!(storage.cursor(&copy, &child).unwrap().unwrap().cursor, to);
@@ -421,12 +422,12 @@ fn unreadable_cursor_is_not_treated_as_absent() {
     storage.replace_cursor(first_cursor_permit(&old), &view, &copy, &child, None, &to).unwrap();
     let path = disk.files().into_keys().find(|path| path.contains("cursor")).unwrap();
     disk.open(&path, Mode::Write).unwrap().write_at(16, b"rot").unwrap();
-    assert!(matches!(storage.cursor(&copy, &child), Err(Keep::BadStamp(_))));
+    assert_matches!(storage.cursor(&copy, &child), Err(Keep::BadStamp(_)));
     let claim = Claim::Current { attachment: new.clone(), file: None };
     let granted = confirmed(claim, &view).unwrap();
     let to = cursor(&new, &copy, 20);
     let kept = storage.replace_cursor(granted, &view, &copy, &child, None, &to);
-    assert!(matches!(kept, Err(Keep::BadStamp(_))), "{kept:?}");
+    assert_matches!(kept, Err(Keep::BadStamp(_)));
 }
 
 /// A crash between the verdict and the checkpoint must leave the records or the reason.
@@ -461,9 +462,7 @@ fn foreign_or_unowned_storage_is_rejected_unmodified() {
     let before = disk.files();
     let rejected = |cluster, node| {
         let error = PartitionStorage::open(disk.clone(), cluster, node, VolumeId(5)).unwrap_err();
-        assert!(
-            matches!(&error, PlaneError::Foreign(why) if why.message.contains("nothing was changed"))
-        );
+        assert_matches!(&error, PlaneError::Foreign(why) if why.message.contains("nothing was changed"));
         assert_eq!(disk.files(), before);
     };
     rejected(CLUSTER, "n2");
@@ -472,16 +471,13 @@ fn foreign_or_unowned_storage_is_rejected_unmodified() {
     assert_eq!(again.volume().volume, VOLUME, "the volume keeps its id");
     drop(again);
     disk.open("data/volume", Mode::Write).unwrap().write_at(16, b"rot").unwrap();
-    assert!(matches!(
+    assert_matches!(
         PartitionStorage::open(disk.clone(), CLUSTER, "n1", VolumeId(5)),
         Err(PlaneError::Foreign(_))
-    ));
+    );
     disk.unlink("data/volume").unwrap();
     let unowned = PartitionStorage::open(disk.clone(), CLUSTER, "n1", VolumeId(5)).unwrap_err();
-    assert!(
-        matches!(&unowned, PlaneError::Foreign(why) if why.message.contains("missing")),
-        "{unowned}"
-    );
+    assert_matches!(&unowned, PlaneError::Foreign(why) if why.message.contains("missing"));
 }
 
 #[test]

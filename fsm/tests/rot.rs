@@ -12,6 +12,7 @@ use holdfast_fsm::{DISTRUST_FILE, Metastore, OpenError, ReadError, StoreOptions}
 use holdfast_log::MemDisk;
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::LoseAll;
+use std::assert_matches;
 
 /// Changes a byte in every copy of the values of the script, live and old.
 fn flip_values(disk: &MemDisk) {
@@ -41,9 +42,9 @@ fn corruption_found_in_use_marks_file_across_restarts() {
     flip_values(&disk);
     let disk = disk.crash(&mut LoseAll);
     assert!(disk.files().contains_key(DISTRUST_FILE));
-    assert!(matches!(facts(&disk, &options()), Ok(StoreFacts::Untrusted(_))));
+    assert_matches!(facts(&disk, &options()), Ok(StoreFacts::Untrusted(_)));
     let rejected = Metastore::open(disk.clone(), options()).err();
-    assert!(matches!(rejected, Some(OpenError::Untrusted(_))), "{rejected:?}");
+    assert_matches!(rejected, Some(OpenError::Untrusted(_)));
     let read_only = Metastore::look(disk.clone(), options()).expect("a fenced member starts");
     assert!(read_only.header().is_empty(), "and does not read from it");
     drop(read_only);
@@ -93,7 +94,7 @@ fn scrub_finds_a_flipped_bit_that_the_cache_hides() {
     flip_values(&disk);
     machine.view().verify_digest().expect("the cache is intact");
     let found = scrub(&machine);
-    assert!(matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
+    assert_matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_))));
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn flipped_value_is_neither_served_nor_copied() {
         } else {
             machine.view().kv_get(b"k25").err()
         };
-        assert!(matches!(found, Some(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
+        assert_matches!(found, Some(ReadError::Store(StoreFault::Untrusted(_))));
         assert!(untrusted(machine.begin_checkpoint(), "an idle checkpoint").is_err());
     }
 }

@@ -15,6 +15,7 @@ use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::restore::catch_up;
 use holdfast_log::{MemDisk, Overlay};
+use std::assert_matches;
 use std::error::Error;
 
 const LAST: u64 = 600;
@@ -196,7 +197,7 @@ fn a_store_is_used_again_after_a_failed_read() {
         disk.fail_after(Op::Read, STORE_FILE, 2);
         assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
         let replayed = started.store.apply(&entries, &mut Vec::new());
-        assert!(matches!(replayed, Err(StoreFault::Unreadable { .. })), "{replayed:?}");
+        assert_matches!(replayed, Err(StoreFault::Unreadable { .. }));
         assert_eq!(started.store.reopen().unwrap(), expected);
     }
     assert_eq!(stale_stores(&disk), 0);
@@ -229,7 +230,7 @@ fn a_corrupt_store_is_not_given_up_for_a_corrupt_log() {
     disk.flip_bit(&log, at as u64, 0).unwrap();
     assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
     let replayed = started.store.apply(&entries, &mut Vec::new());
-    assert!(matches!(replayed, Err(StoreFault::Log(_))), "{replayed:?}");
+    assert_matches!(replayed, Err(StoreFault::Log(_)));
     assert_eq!(stale_stores(&disk), 0);
 }
 
@@ -264,7 +265,7 @@ fn a_store_that_has_diverged_is_never_used_again() {
     distrust(&disk, "the others differ").unwrap();
     corrupt_entry(&disk);
     let mut started = try_start(&disk).unwrap();
-    assert!(matches!(started.plan, Plan::Keep { .. }), "{:?}", started.plan);
+    assert_matches!(started.plan, Plan::Keep { .. }, "{:?}", started.plan);
     for _ in 0..3 {
         assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
     }

@@ -9,6 +9,7 @@ use holdfast_consensus::{ClusterId, Index, SnapshotMeta};
 use holdfast_fsm::snapshot::Parser;
 use holdfast_fsm::{Answer, Command};
 use proptest::prelude::*;
+use std::assert_matches;
 
 #[test]
 fn snapshot_bytes_do_not_depend_on_batching() {
@@ -73,7 +74,7 @@ fn pinned_image_is_isolated_from_later_changes() {
             Err(fault) => ended = Err(fault),
         }
     }
-    assert!(matches!(ended, Ok(()) | Err(StoreFault::Poisoned { .. })), "{ended:?}");
+    assert_matches!(ended, Ok(()) | Err(StoreFault::Poisoned { .. }));
     assert_eq!(machine.applied().last.index, Index(0), "nothing was checkpointed");
 }
 
@@ -92,7 +93,7 @@ fn corrupt_or_truncated_snapshot_leaves_live_store_unchanged() {
         let mut sink = machine.restore(&meta).unwrap();
         let fed = sink.put_chunk(0, bytes);
         let adopted = fed.and_then(|()| machine.adopt(sink));
-        assert!(matches!(adopted, Err(StoreFault::Snapshot(_))), "{what}: {adopted:?}");
+        assert_matches!(adopted, Err(StoreFault::Snapshot(_)), "{what}: {adopted:?}");
         assert_eq!(machine.applied(), before, "{what}");
         tried += 1;
     };
@@ -115,7 +116,7 @@ fn snapshot_of_other_cluster_or_newer_build_is_rejected() {
     let (meta, _) = snapshot(&mut source);
     let mut machine = fresh();
     let other = SnapshotMeta { cluster: ClusterId(9), ..meta.clone() };
-    assert!(matches!(machine.restore(&other).err(), Some(StoreFault::Snapshot(_))));
+    assert_matches!(machine.restore(&other).err(), Some(StoreFault::Snapshot(_)));
     let newer = SnapshotMeta { newest_type: 4000, ..meta };
     let at = Index(1);
     let fault = machine.restore(&newer).err();

@@ -11,6 +11,7 @@ use holdfast_fsm::startup::decision::Refused;
 use holdfast_fsm::{Plan, StartError, start};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, RandomLoss};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 /// A member that has logged `logged` entries, and applied and checkpointed `applied` of them.
@@ -121,7 +122,7 @@ fn corrupt_store_is_set_aside_and_rebuilt() {
     let corrupt = store.clone();
     let disk = MemDisk::from_files(files);
     let mut started = try_start(&disk).expect("starts");
-    assert!(matches!(started.plan, Plan::SetAside { .. }), "{:?}", started.plan);
+    assert_matches!(started.plan, Plan::SetAside { .. }, "{:?}", started.plan);
     assert_eq!(disk.files()["store/stale-1.redb"], corrupt, "set aside, not removed");
     started.store.apply(&history(20), &mut Vec::new()).expect("rebuilds");
     assert_eq!(started.store.applied().last.index, Index(20));
@@ -143,7 +144,7 @@ fn fenced_member_opens_store_read_only() {
     corrupt_segment_headers(&disk);
     let before = disk.files();
     let started = try_start(&disk).expect("a fenced member starts");
-    assert!(matches!(started.plan, Plan::Look { .. }), "{:?}", started.plan);
+    assert_matches!(started.plan, Plan::Look { .. }, "{:?}", started.plan);
     assert!(started.log.recovered().fenced.is_some());
     let applied = started.store.applied();
     assert_eq!((applied.last.index, applied.durable.index), (Index(30), Index(30)));
@@ -163,7 +164,7 @@ fn fenced_member_starts_without_usable_store() {
         files.extend(garbage.map(|bytes| ("store/meta.redb".to_owned(), bytes)));
         let disk = MemDisk::from_files(files.clone());
         let started = try_start(&disk).expect("a fenced member starts");
-        assert!(matches!(started.plan, Plan::Look { .. }), "{:?}", started.plan);
+        assert_matches!(started.plan, Plan::Look { .. }, "{:?}", started.plan);
         assert_eq!(started.store.applied().last, LogId::default());
         drop(started);
         assert_eq!(disk.files(), files, "not a byte has changed");

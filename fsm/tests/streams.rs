@@ -13,6 +13,7 @@ use holdfast_fsm::streams::{
     StreamOperation, StreamRule,
 };
 use holdfast_fsm::view::{LIST_MAX, Position};
+use std::assert_matches;
 
 fn ack(consumer: &str, through: u64, rewind: bool) -> StreamCommand {
     on_stream(StreamOperation::Acknowledge { consumer: consumer.to_owned(), through, rewind })
@@ -134,7 +135,7 @@ fn invalid_or_weakly_acknowledged_append_is_rejected() {
 #[test]
 fn deleted_stream_is_purged_in_steps_and_not_inherited() {
     let mut fixture = Fixture::new(Settings { retention_ms: Some(9), ..Settings::default() });
-    (0..5).for_each(|_| assert!(matches!(fixture.apply(&append(None, &["a"; 128])), Done { .. })));
+    (0..5).for_each(|_| assert_matches!(fixture.apply(&append(None, &["a"; 128])), Done { .. }));
     fixture.apply(&ack("billing", 7, false));
     assert_eq!(fixture.apply(&on_stream(StreamOperation::Delete)), at(640));
     assert_eq!(fixture.apply(&append(None, &["a"])), NotFound);

@@ -11,6 +11,7 @@ use holdfast_fsm::{Metastore, OpenError, ReadError, StoreOptions};
 use holdfast_log::MemDisk;
 use holdfast_log::disk::Disk;
 use holdfast_log::mem_disk::{Op, RandomLoss};
+use std::assert_matches;
 
 const SUMMARY: &str = "store/summary";
 const BUDGET: u64 = 1 << 30;
@@ -87,7 +88,7 @@ fn a_restored_or_compacted_store_has_a_summary() {
     while outcome.get().is_none() {
         store.begin_checkpoint().unwrap();
     }
-    assert!(matches!(outcome.get(), Some(holdfast_fsm::Compaction::Done { .. })), "{outcome:?}");
+    assert_matches!(outcome.get(), Some(holdfast_fsm::Compaction::Done { .. }), "{outcome:?}");
     assert_eq!(start(&MemDisk::from_files(disk.files())), (sizes, false));
 }
 
@@ -101,7 +102,7 @@ fn a_bit_that_flipped_while_the_store_was_closed_is_not_served() {
     }
     let store = open(&disk).expect("the page has not been read yet");
     let found = store.view().kv_get(b"1500-marked");
-    assert!(matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_)))), "{found:?}");
+    assert_matches!(found, Err(ReadError::Store(StoreFault::Untrusted(_))));
 }
 
 #[test]
@@ -111,7 +112,7 @@ fn an_unreadable_block_closes_the_store() {
     let mut store = open(&disk).unwrap();
     disk.fail_next(Op::Read, STORE_FILE);
     let found = store.view().kv_get(b"1500-marked");
-    assert!(matches!(found, Err(ReadError::Store(StoreFault::Unreadable { .. }))), "{found:?}");
+    assert_matches!(found, Err(ReadError::Store(StoreFault::Unreadable { .. })));
     store.make_room();
     assert!(
         store.check_open().is_err(),
@@ -120,7 +121,7 @@ fn an_unreadable_block_closes_the_store() {
     drop(store);
     disk.unlink(SUMMARY).unwrap();
     disk.fail_after(Op::Read, STORE_FILE, 2);
-    assert!(matches!(open(&disk), Err(OpenError::Unreadable(_))));
+    assert_matches!(open(&disk), Err(OpenError::Unreadable(_)));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use holdfast_fsm::topics::{
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{Answer, Command, CreateTopic, Metastore, OnceAnswer, Ticket};
 use holdfast_log::MemDisk;
+use std::assert_matches;
 
 type Machine = Metastore<MemDisk>;
 
@@ -217,7 +218,7 @@ fn alter_beyond_a_limit_changes_nothing() {
     let more = TopicChange { retention_ms: Some(Some(6)), ..labels(64, 65) };
     assert_eq!(apply(&mut machine, &alter(1, 2, more)), TopicAnswer::Invalid(TopicRule::Labels));
     let none = apply(&mut machine, &alter(1, 2, partitions(0)));
-    assert!(matches!(none, TopicAnswer::Invalid(TopicRule::Topic(_))), "{none:?}");
+    assert_matches!(none, TopicAnswer::Invalid(TopicRule::Topic(_)));
     assert_eq!(machine.view().held().expect("read").digest, before);
 }
 

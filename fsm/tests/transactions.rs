@@ -13,6 +13,7 @@ use holdfast_fsm::transaction::{
 };
 use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
 use holdfast_log::MemDisk;
+use std::assert_matches;
 
 fn get(key: &str) -> Operation {
     Operation::Get { key: bytes(key) }
@@ -104,7 +105,7 @@ fn transaction_beyond_a_limit_changes_nothing() {
     let mut all: Vec<_> = (0..16).map(|n| get(&format!("{n}"))).collect();
     all.insert(0, put_with_ttl("new", "1", None));
     let within = transact(&mut machine, 2000, &then(all.clone()));
-    assert!(matches!(within, TransactionAnswer::Done { held: true, .. }), "{within:?}");
+    assert_matches!(within, TransactionAnswer::Done { held: true, .. });
     all.insert(0, put_with_ttl("newer", "1", None));
     all.push(get("0"));
     let rejected = transact(&mut machine, 3000, &then(all));

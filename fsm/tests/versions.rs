@@ -11,6 +11,7 @@ use holdfast_fsm::records::TOPICS_PREFIX;
 use holdfast_fsm::topics::{AddSchema, AlterTopic, TopicChange, TopicCommand};
 use holdfast_fsm::view::{Cache, Family};
 use holdfast_fsm::{Command, ReadError, View};
+use std::assert_matches;
 use std::cell::Cell;
 
 const FAMILIES: [Family; 4] = [Family::Topics, Family::Placements, Family::Links, Family::Keys];
@@ -100,5 +101,5 @@ fn cache_is_invalidated_by_change_snapshot_and_close() {
     let past_its_capacity = [b"b", b"c", b"a"].map(|key| get(key).map(|(_, reads)| reads));
     assert_eq!(past_its_capacity, [Ok(4), Ok(5), Ok(6)]);
     drop(machine);
-    assert!(matches!(get(b"a"), Err(ReadError::Closed { .. })));
+    assert_matches!(get(b"a"), Err(ReadError::Closed { .. }));
 }

@@ -9,6 +9,7 @@ use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{LoseAll, Op};
+use std::assert_matches;
 
 #[test]
 fn pending_checkpoint_blocks_nothing_and_is_durable_only_at_end() {
@@ -54,7 +55,7 @@ fn failed_background_sync_closes_and_discards_store() {
         assert!(!is_read || machine.view().verify_digest().is_err());
         let next = run(vec![command(121, None, &put("k", "v"))]);
         let fault = machine.apply(&next, &mut Vec::new()).expect_err("the fault is reported");
-        assert!(matches!(fault, StoreFault::Poisoned { .. }), "{fault}");
+        assert_matches!(fault, StoreFault::Poisoned { .. });
         assert_eq!(machine.reopen().expect("an empty one").last.index, Index(0));
     }
 }

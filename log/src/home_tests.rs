@@ -3,6 +3,7 @@ use crate::disk::DiskFile;
 use crate::mem_disk::{KeepAll, LoseAll, MemDisk, RandomLoss};
 use holdfast_consensus::Index;
 use holdfast_consensus::traits::LogReader;
+use std::assert_matches;
 
 fn options(name: &str, member: u64) -> HomeOptions {
     let log = LogOptions { segment_bytes: LogOptions::SEGMENT_MIN };
@@ -219,8 +220,8 @@ fn fenced_directory_opens_read_only() {
     assert!(found.fenced.is_some() && dir.is_formed());
     let append = Entries::default();
     let write = Persist { seq: Seq(1), truncate_from: None, append, hard: None };
-    assert!(matches!(dir.log().persist(&[write]), Err(LogFault::Fenced { .. })));
-    assert!(matches!(dir.log().watermark(Index(1)), Err(LogFault::Fenced { .. })));
+    assert_matches!(dir.log().persist(&[write]), Err(LogFault::Fenced { .. }));
+    assert_matches!(dir.log().watermark(Index(1)), Err(LogFault::Fenced { .. }));
     drop(dir);
     assert_eq!(disk.files(), before);
 }
@@ -245,7 +246,7 @@ fn fenced_directory_without_cluster_is_rejected() {
     identity.write(&disk).unwrap();
     let before = disk.files();
     let fault = open(&disk).err().expect("must be rejected");
-    assert!(matches!(fault, HomeError::Log(LogFault::Fenced { .. })), "{fault}");
+    assert_matches!(fault, HomeError::Log(LogFault::Fenced { .. }));
     assert_eq!(disk.files(), before);
 }
 

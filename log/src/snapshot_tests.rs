@@ -1,6 +1,7 @@
 use super::*;
 use crate::mem_disk::{MemDisk, Op};
 use holdfast_consensus::{ClusterId, Index, LogId, MemberId, Membership};
+use std::assert_matches;
 
 fn label_of(index: u64) -> SnapshotMeta {
     SnapshotMeta {
@@ -61,7 +62,7 @@ fn large_snapshot_is_synced_incrementally() {
     // A file is not resumed after a failed sync.
     disk.fail_next(Op::Sync, "snap");
     let rest = (0..16).try_for_each(|_| writer.put_chunk(writer.offset(), &chunk));
-    assert!(matches!(rest, Err(StoreFault::Poisoned { .. })), "{rest:?}");
+    assert_matches!(rest, Err(StoreFault::Poisoned { .. }));
     assert_eq!(store.create(&label_of(9)).unwrap().offset(), 0);
 }
 
@@ -130,7 +131,7 @@ fn snapshot_releases_space_on_full_disk() {
     disk.set_budget(Some(2000));
     let mut writer = store.create(&label_of(9)).unwrap();
     let fault = writer.put_chunk(0, &[1; 4000]).unwrap_err();
-    assert!(matches!(fault, StoreFault::Full { .. }), "{fault}");
+    assert_matches!(fault, StoreFault::Full { .. });
     drop(writer);
     assert!(disk.files().is_empty());
     assert_eq!(store.newest(), None);
@@ -167,7 +168,7 @@ fn oversized_snapshot_is_rejected_before_writing() {
     let store = SnapshotFiles::open(disk.clone(), None).unwrap();
     for bytes in [u64::MAX, u64::MAX - 100, u64::MAX / 2] {
         let fault = store.create(&SnapshotMeta { bytes, ..label_of(9) }).unwrap_err();
-        assert!(matches!(fault, StoreFault::Full { .. }), "{fault}");
+        assert_matches!(fault, StoreFault::Full { .. });
     }
     assert!(disk.files().is_empty());
     let dir = tempfile::tempdir().unwrap();

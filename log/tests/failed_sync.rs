@@ -10,6 +10,7 @@ use holdfast_consensus::{Body, Entries, Entry, HardState, Index, LogId, MemberId
 use holdfast_log::disk::layer::{DiskLayer, FileLayer};
 use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner, RealDisk};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -164,7 +165,7 @@ fn failed_sync_loses_no_acknowledged_write() {
                     failures += 1;
                     // The log stays poisoned although the disk works again.
                     let again = log.persist(std::slice::from_ref(&write));
-                    assert!(matches!(again, Err(LogFault::Poisoned { .. })), "{again:?}");
+                    assert_matches!(again, Err(LogFault::Poisoned { .. }));
                     assert!(log.watermark(Index(0)).is_err() && log.compact(Index(0)).is_err());
                     let last = log.reopen().expect("the log reopens").last;
                     let expected = acknowledged.last().map(|e: &Entry| e.id).unwrap_or_default();
@@ -257,7 +258,7 @@ fn reopen_survives_failure_to_remove_superseded_segment() {
             log.persist(&[batch(seq, 200 * seq - 597, 200 * seq - 398)]).expect("a sound disk");
         }
         while let Err(fault) = log.compact(Index(4000)) {
-            assert!(matches!(fault, LogFault::Poisoned { .. }), "{fault}");
+            assert_matches!(fault, LogFault::Poisoned { .. });
             assert_eq!(last(), 4002);
             assert_eq!(log.reopen().map(|found| found.last), Ok(LogId::new(1, 4002)));
         }

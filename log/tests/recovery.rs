@@ -12,6 +12,7 @@ use holdfast_consensus::{
 use holdfast_log::inspect::{records, verify};
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 /// Writes three batches: entries 1..=2, 3..=4 and 5..=6. The last is after the durable position.
@@ -73,9 +74,7 @@ fn assert_corrupt(disk: &MemDisk, file: &str, want: &[(u64, bool)]) -> Log<MemDi
         for index in found.first.0..=found.last.index.0 {
             let read = log.reader().read(Index(index), Index(index), 1 << 20);
             if want.iter().any(|(corrupt, _)| *corrupt == index) {
-                assert!(
-                    matches!(read, Err(LogFault::Damaged { first: Index(at), .. }) if at == index)
-                );
+                assert_matches!(read, Err(LogFault::Damaged { first: Index(at), .. }) if at == index);
             } else {
                 assert_eq!(read.unwrap().last().map(|id| id.index), Some(Index(index)));
             }
@@ -126,7 +125,7 @@ fn repair_accepts_only_the_original_entry() {
     let evidence = disk.files()[&file].clone();
     let mut log = open(&disk).unwrap();
     let other = Entry { time: 9, ..command(1, 3, 100) };
-    assert!(matches!(log.repair(&[other]), Err(LogFault::Refused(_))));
+    assert_matches!(log.repair(&[other]), Err(LogFault::Refused(_)));
     let syncs = disk.counts().log.syncs;
     let different = Entry { time: 9, ..command(1, 4, 100) };
     let given = [command(1, 2, 100), command(1, 3, 100), different];
@@ -240,7 +239,7 @@ fn corruption_after_open_is_detected_and_repaired() {
     let reader = log.reader();
     assert_eq!(reader.read(Index(1), Index(6), 1 << 20).unwrap().len(), 2);
     let bad = reader.read(Index(3), Index(6), 1 << 20);
-    assert!(matches!(bad, Err(LogFault::Damaged { first: Index(3), .. })), "{bad:?}");
+    assert_matches!(bad, Err(LogFault::Damaged { first: Index(3), .. }));
     let known = command(1, 3, 100).identity().unwrap();
     assert_eq!(reader.corrupt(Index(3), Index(3))[0].known, Some(known));
     assert_eq!(log.repair(&[command(1, 3, 100)]), Ok(vec![Index(3)]));
@@ -509,14 +508,14 @@ fn full_disk_rejects_before_writing() {
     disk.set_budget(Some(used));
     let mut spare = log.spare().expect("a spare is wanted");
     assert!(!log.low(), "not before it has failed");
-    assert!(matches!(spare.step(), Err(LogFault::Full { .. })));
+    assert_matches!(spare.step(), Err(LogFault::Full { .. }));
     drop(spare);
     assert!(log.low());
     assert_eq!(disk.files().values().map(|f| f.len() as u64).sum::<u64>(), used, "nothing is left");
     let big = batch(2, 3, 20, 2000);
     for _ in 0..2 {
         let rejected = log.persist(std::slice::from_ref(&big));
-        assert!(matches!(rejected, Err(LogFault::Full { .. })), "the log is not poisoned");
+        assert_matches!(rejected, Err(LogFault::Full { .. }), "the log is not poisoned");
     }
     // The log is not poisoned, so it can still persist a hard state.
     let hard = Some(log.recovered().hard);
@@ -654,7 +653,7 @@ fn foreign_log_is_rejected_unmodified() {
     let before = disk.files();
     let other = Owner { member: MemberId(8), ..Owner::default() };
     let rejected = Log::open(disk.clone(), other, OPTIONS).map(|_| ());
-    assert!(matches!(rejected, Err(LogFault::Refused(_))), "{rejected:?}");
+    assert_matches!(rejected, Err(LogFault::Refused(_)));
     assert_eq!(disk.files(), before);
 }
 
@@ -664,8 +663,8 @@ fn reopen_discards_bytes_of_failed_sync() {
     let mut log = open(&disk).unwrap();
     append(&mut log, 1, 1, 2);
     disk.fail_next(Op::Sync, "log/");
-    assert!(matches!(log.persist(&[batch(2, 3, 4, 100)]), Err(LogFault::Poisoned { .. })));
-    assert!(matches!(log.watermark(Index(1)), Err(LogFault::Poisoned { .. })));
+    assert_matches!(log.persist(&[batch(2, 3, 4, 100)]), Err(LogFault::Poisoned { .. }));
+    assert_matches!(log.watermark(Index(1)), Err(LogFault::Poisoned { .. }));
     // They would read back, but they are not durable.
     assert_eq!(log.reopen().unwrap().last, LogId::new(1, 2));
     append(&mut log, 3, 3, 3);

@@ -12,6 +12,7 @@ use holdfast_consensus::{
 use holdfast_log::inspect::verify;
 use holdfast_log::mem_disk::{LoseAll, RandomLoss};
 use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner, RealDisk};
+use std::assert_matches;
 use std::ops::Range;
 
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 32 << 10 };
@@ -82,7 +83,7 @@ fn a_new_log_continues_on_a_disk_that_stays_full() {
     (0..3).for_each(|_| prepare(&mut log).unwrap());
     for batch in 0..900 {
         disk.set_budget(Some(disk.used()));
-        assert!(matches!(prepare(&mut log), Ok(()) | Err(LogFault::Full { .. })));
+        assert_matches!(prepare(&mut log), Ok(()) | Err(LogFault::Full { .. }));
         append(&mut log, batch).unwrap();
         log.compact(Index(3 * batch)).unwrap();
     }
@@ -206,7 +207,7 @@ fn log_recycles_indefinitely_on_a_disk_that_stays_full() {
         disk.set_space_for_names(space_for_names);
         for n in 100..1000 {
             disk.set_budget(Some(disk.used()));
-            assert!(matches!(prepare(&mut log), Ok(()) | Err(LogFault::Full { .. })));
+            assert_matches!(prepare(&mut log), Ok(()) | Err(LogFault::Full { .. }));
             append(&mut log, n).unwrap_or_else(|why| panic!("batch {n}: {why}"));
             log.compact(Index(3 * n - 20)).unwrap();
         }

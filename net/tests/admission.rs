@@ -7,6 +7,7 @@ use crate::common::{Dev, Testbed, disk, eventually, http_with, metric, patient_o
 use crate::etcd_access::{token, with_users};
 use holdfast_client::{Client, Error, Level, Operation, Transaction};
 use serde_json::Value;
+use std::assert_matches;
 use std::path::Path;
 
 pub(crate) const RIGHTS: &str = "holdfast_http_unauthorized_total{reason=\"rights\"}";
@@ -156,7 +157,7 @@ fn the_binary_protocol_honours_the_owner_and_the_visibility_of_a_topic() {
             audited(dir.path(), "refused", ("bob", &format!("delete topic {name}")), 1);
         }
         let other = bob.delete_topic("own", Some(listed[0].incarnation + 1)).await;
-        assert!(matches!(&other, Err(Error::Refused { code, .. }) if code == "wrong_incarnation"));
+        assert_matches!(&other, Err(Error::Refused { code, .. }) if code == "wrong_incarnation");
         assert_eq!(bob.delete_topic("own", None).await, Ok(true));
         audited(dir.path(), "audit", ("bob", "delete topic own"), 1);
         assert_eq!(root.binary.topics(None, 9, level).await.expect("a list").len(), 2);

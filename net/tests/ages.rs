@@ -6,6 +6,7 @@ use crate::common::{
 use holdfast_client::{Client, Error, Found, Level, Options, Query};
 use holdfast_env::clock;
 use rustix::process::Signal;
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 /// The staleness reported in the response to an HTTP read.
@@ -92,7 +93,7 @@ fn the_client_reports_and_bounds_staleness() {
     is_renewed(|| age(Level::Local));
     let index = block_on(patient.put("colour", "blue")).expect("stored");
     let newest = read(&patient, Level::MaxAgeMs(0)).expect("read");
-    assert!(matches!(&newest.found, Found::Key(Some(held)) if held.bytes == "blue"), "{newest:?}");
+    assert_matches!(&newest.found, Found::Key(Some(held)) if held.bytes == "blue", "{newest:?}");
     assert!(newest.applied >= index && newest.age == Some(Duration::ZERO), "{newest:?}");
 
     let dammed = dam(&dev, follower);
@@ -102,5 +103,5 @@ fn the_client_reports_and_bounds_staleness() {
         assert!(told >= least, "{level:?}: {told:?} after {least:?} without an answer");
     }
     let old = read(&hasty, Level::MaxAgeMs(400));
-    assert!(matches!(old, Err(Error::Refused { .. } | Error::Unreachable(_))), "{old:?}");
+    assert_matches!(old, Err(Error::Refused { .. } | Error::Unreachable(_)));
 }

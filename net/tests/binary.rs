@@ -8,6 +8,7 @@ use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_env as env;
 use holdfast_env::clock;
 use rustix::process::Signal;
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::time::Duration;
 
@@ -40,18 +41,18 @@ fn keys_and_topics_are_written_and_read_from_any_node() {
 
         let incarnation = client.create_topic("orders", 3, Some(1000)).await.expect("created");
         let again = client.create_topic("orders", 3, None).await.expect_err("there is one");
-        assert!(matches!(&again, Error::Refused { code, .. } if code == "topic_exists"), "{again}");
+        assert_matches!(&again, Error::Refused { code, .. } if code == "topic_exists");
         let (topic, _) =
             client.topic("orders", Level::Linearizable).await.expect("read").expect("one");
         assert_eq!((topic.incarnation, topic.partitions), (incarnation, 3));
         assert!(topic.created_at_ms > 1_700_000_000_000, "the nodes set the time");
         let wrong =
             client.delete_topic("orders", Some(incarnation + 1)).await.expect_err("another");
-        assert!(matches!(&wrong, Error::Refused { code, .. } if code == "wrong_incarnation"));
+        assert_matches!(&wrong, Error::Refused { code, .. } if code == "wrong_incarnation");
         assert_eq!(client.delete_topic("orders", Some(incarnation)).await, Ok(true));
 
         // The client validates before it sends. The node rejects writes that are reserved for members.
-        assert!(matches!(client.put("", "x").await, Err(Error::Invalid(_))));
+        assert_matches!(client.put("", "x").await, Err(Error::Invalid(_)));
         let member = holdfast_fsm::PutMember {
             member: MemberId(1),
             name: "n9".into(),
@@ -61,7 +62,7 @@ fn keys_and_topics_are_written_and_read_from_any_node() {
         };
         let refused =
             client.command(&Command::PutMember(member)).await.expect_err("not for clients");
-        assert!(matches!(&refused, Error::Refused { code, .. } if code == "invalid_argument"));
+        assert_matches!(&refused, Error::Refused { code, .. } if code == "invalid_argument");
         assert_eq!(client.members().await.expect("members").len(), 3);
         dev.stop();
     });

@@ -6,6 +6,7 @@ use holdfast_client::{Client, Compare, Error, Level, LockLost, Operation, Outcom
 use holdfast_env as env;
 use holdfast_env::{sleep, timeout};
 use rustix::process::Signal;
+use std::assert_matches;
 use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(600);
@@ -72,15 +73,12 @@ fn transactions_are_authorized_and_bounded() {
             (&admin, only(vec![put("_holdfast/access/state", "{}")])),
         ] {
             let error = client.transact(&transaction).await.expect_err("not allowed");
-            assert!(
-                matches!(&error, Error::Refused { code, .. } if code == "forbidden"),
-                "{error}"
-            );
+            assert_matches!(&error, Error::Refused { code, .. } if code == "forbidden");
         }
         assert_eq!(admin.keys("", None, 9, Level::Linearizable).await, Ok(Vec::new()));
 
         let large = |count| only(vec![put("app/large", vec![7; 64 << 10]); count]);
-        assert!(matches!(bob.transact(&large(12)).await, Err(Error::Invalid(_))));
+        assert_matches!(bob.transact(&large(12)).await, Err(Error::Invalid(_)));
         let modified = bob.transact(&large(11)).await.expect("it fits").index;
         // Together these exceed what one connection may have in flight, so some are retried.
         let read = Transaction {
@@ -115,10 +113,10 @@ fn a_key_expires_and_only_its_own_write_renews_it() {
         };
         timeout(PATIENCE, expired).await.expect("the key expires");
         assert_eq!(client.renew("k", index, LONG).await, Ok(false));
-        assert!(matches!(
+        assert_matches!(
             client.put_with_ttl("k", "v", Duration::ZERO).await,
             Err(Error::Invalid(_))
-        ));
+        );
         dev.stop();
     });
 }
@@ -157,7 +155,7 @@ fn a_lock_excludes_clients_and_the_command_and_fences_its_last_holder() {
             .await
             .expect("it expires")
             .expect("acquired");
-        assert!(matches!(client.lock("", LONG).await, Err(Error::Invalid(_))));
+        assert_matches!(client.lock("", LONG).await, Err(Error::Invalid(_)));
         dev.stop();
     });
 }

@@ -11,6 +11,7 @@ use holdfast_net::client::once;
 use hyper::Method;
 use rustix::process::Signal;
 use serde_json::Value;
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -200,7 +201,7 @@ fn a_restarted_node_accepts_no_token_that_was_revoked_while_it_was_down() {
     restart_the_others(&mut trio);
     by_http.assert_rejected();
     let written = block_on(by_binary).expect("no panic");
-    assert!(matches!(&written, Err(Error::Refused { code, .. }) if code == "unauthorized"));
+    assert_matches!(&written, Err(Error::Refused { code, .. }) if code == "unauthorized");
     assert_absent(&trio, &alice, "http");
     assert_absent(&trio, &alice, "binary");
 }

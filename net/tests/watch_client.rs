@@ -5,6 +5,7 @@ use bytes::Bytes;
 use holdfast_client::watch::{Change, Position};
 use holdfast_client::{Client, Error, Options, Session};
 use holdfast_env::clock;
+use std::assert_matches;
 use std::time::Duration;
 
 fn client(ports: impl IntoIterator<Item = u16>, timeout: Duration) -> Client {
@@ -66,7 +67,7 @@ fn a_watch_that_cannot_continue_returns_an_error() {
         let mut watch = impatient.watch("", None).await.expect("accepted");
         drop(node);
         let error = watch.next().await;
-        assert!(matches!(error, Err(Error::Unreachable(_))), "{error:?}");
+        assert_matches!(error, Err(Error::Unreachable(_)));
         assert_eq!(watch.next().await, error);
     });
 }

@@ -8,6 +8,7 @@ use holdfast_sim::profile::Setup;
 use holdfast_sim::trace::Trace;
 use holdfast_sim::world::World;
 use holdfast_sim::world::script::{DiskImage, Part, Script};
+use std::assert_matches;
 
 fn cluster(seed: u64) -> Script {
     let mut script = World::scripted(seed, &NAMES, Setup::quiet(3), Trace::default());
@@ -36,7 +37,7 @@ fn script_controls_partitions_pauses_and_restarts() {
     assert!(!matches!(lost, Some(Outcome::Ready { .. })), "a minority confirms nothing: {lost:?}");
     script.rejoin(old);
     let fresh = script.ask(old, Call::Barrier, 5_000_000).expect("every property holds");
-    assert!(matches!(fresh, Some(Outcome::Ready { age: 0, .. })), "{fresh:?}");
+    assert_matches!(fresh, Some(Outcome::Ready { age: 0, .. }));
     assert_eq!(read(&script, old, "a").as_deref(), Some(b"2".as_slice()));
     script.pause(new);
     assert_eq!(script.ask(new, Call::Barrier, 1_000_000), Ok(None), "the node is paused");

@@ -44,7 +44,7 @@ fn the_modules_of_the_net_crates_form_no_cycle() {
     let mut crates = BTreeMap::<String, Imports>::new();
     for source in workspace().iter().filter(|source| source.path.starts_with("net/")) {
         let (name, path) = crate_of(&source.path);
-        let Some(path) = path.strip_prefix("src/").and_then(|path| path.strip_suffix(".rs")) else {
+        let Some(path) = path.strip_circumfix("src/", ".rs") else {
             continue;
         };
         let segments: Vec<_> = path.split('/').filter(|segment| *segment != "mod").collect();

@@ -5,6 +5,7 @@ use crate::world::{MS, SECOND, World, advance, config};
 use bytes::Bytes;
 use holdfast_consensus::message::Message;
 use holdfast_consensus::types::{MemberId, Ticket};
+use std::assert_matches;
 
 /// Isolates the leader until a new leader has acknowledged a write. Returns `None` unless the old
 /// leader still believes that it leads by then.
@@ -43,7 +44,7 @@ fn stale_leader_answers_no_query() {
         advance(&mut world, 2 * SECOND);
         let answers = world.intercepted.iter().filter(|(from, ..)| *from == old);
         for (_, _, reply) in answers {
-            assert!(matches!(reply, Message::ConfirmReply { result: Err(_), .. }), "{reply:?}");
+            assert_matches!(reply, Message::ConfirmReply { result: Err(_), .. });
         }
         assert!(is_unknown(&world, own), "seed {seed}: {:?}", world.outcomes.get(&own));
     }

@@ -6,6 +6,7 @@ use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::*;
+use std::assert_matches;
 
 /// Starts `machines` nodes, of which the first `voters` form the cluster.
 fn cluster(voters: u64, machines: u64) -> World {
@@ -83,7 +84,7 @@ fn removed_leader_responds_and_transfers_leadership() {
     let ticket =
         world.change(leader, &members_of(&others, &[]), SECOND).expect("the change starts");
     advance(&mut world, 120 * MS);
-    assert!(matches!(world.outcomes[&ticket], Outcome::Committed { .. }), "{:?}", world.outcomes);
+    assert_matches!(world.outcomes[&ticket], Outcome::Committed { .. }, "{:?}", world.outcomes);
     let next = world.leader().expect("sooner than by an election timeout");
     assert!(others.contains(&(next as u64 + 1)));
     let removed = world.status(leader);

@@ -8,6 +8,7 @@ use holdfast_consensus::io::{CoreConfig, Effect, Input};
 use holdfast_consensus::message::{LENT, Message};
 use holdfast_consensus::types::*;
 use holdfast_consensus::{CorruptEntry, Identity};
+use std::assert_matches;
 
 const LOG: [(u64, u64); 7] = [(1, 1), (1, 2), (2, 3), (2, 4), (3, 5), (3, 6), (4, 7)];
 
@@ -251,7 +252,7 @@ fn corrupt_leader_transfers_leadership() {
     rig.deliver(B, ack(5, 1, (5, 5)));
     assert_eq!(rig.core.commit(), Index(5));
     let out = rig.step(Input::Damaged { corrupt: vec![known(2, 3)] });
-    assert!(matches!(sent_to(&out, B)[0], Message::TimeoutNow { .. }), "{out:?}");
+    assert_matches!(sent_to(&out, B)[0], Message::TimeoutNow { .. }, "{out:?}");
     let why = StepDown::Damaged;
     assert!(events(&out).contains(&Event::SteppedDown { term: Term(5), why }));
     assert_eq!(rig.core.role(), RoleKind::Follower);
@@ -274,7 +275,7 @@ fn cached_entry_is_repaired_from_memory() {
 fn unknown_last_entry_stops_member() {
     let mut rig = Rig::follower(3, 4, &LOG);
     let out = rig.step(Input::Damaged { corrupt: vec![unknown(7)] });
-    assert!(matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_)))), "{out:?}");
+    assert_matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_))), "{out:?}");
 }
 
 /// A repair queued after a write that finds the disk full is dropped, and must be requested again.

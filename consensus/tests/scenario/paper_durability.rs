@@ -8,6 +8,7 @@ use holdfast_consensus::fault::{LogFault, StopReason};
 use holdfast_consensus::io::{CoreConfig, Effect, Input, Persist};
 use holdfast_consensus::message::Message;
 use holdfast_consensus::types::*;
+use std::assert_matches;
 
 fn fault() -> LogFault {
     LogFault::Poisoned { detail: "injected".into() }
@@ -205,8 +206,9 @@ fn full_follower_notifies_new_leader_once() {
     rig.step(Input::Room { has: false });
     rig.deliver(C, append(5, 1, (4, 3), 1, &[(5, 4)]));
     let out = rig.sync();
-    assert!(
-        matches!(sent(&out)[..], [(C, Message::AppendReply { result: Err(_), low: true, .. })]),
+    assert_matches!(
+        sent(&out)[..],
+        [(C, Message::AppendReply { result: Err(_), low: true, .. })],
         "{out:?}"
     );
     rig.deliver(C, append(5, 2, (4, 2), 1, &[(4, 3), (5, 4)]));
@@ -272,7 +274,7 @@ fn reopened_log_missing_durable_state_stops_replica() {
         let mut rig = Rig::follower(3, 4, &[(4, 1), (4, 2)]);
         rig.step(Input::PersistFailed { at: Seq(1), fault: fault() });
         let out = rig.step(Input::Reopened { last, hard, corrupt: Vec::new() });
-        assert!(matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_)))), "{out:?}");
+        assert_matches!(out.last(), Some(Effect::Stop(StopReason::NeedsOperator(_))), "{out:?}");
     }
 }
 

@@ -4,6 +4,7 @@ use super::rig::*;
 use holdfast_consensus::io::{CoreConfig, Effect, Input};
 use holdfast_consensus::message::{Conflict, Message, TransferState};
 use holdfast_consensus::types::*;
+use std::assert_matches;
 
 /// The conflict that a member with an empty log reports for an append after `prev`.
 fn empty_log_conflict(prev: LogId) -> Conflict {
@@ -50,8 +51,9 @@ fn unneeded_offer_is_acknowledged_as_done() {
     assert_eq!(sent(&out), [(B, done)]);
     let out = rig.deliver(C, offer(3, 9, meta(1, 2, voters(3))));
     let failed = sent_to(&out, C);
-    assert!(
-        matches!(failed[..], [Message::SnapshotAck { state: TransferState::Failed, .. }]),
+    assert_matches!(
+        failed[..],
+        [Message::SnapshotAck { state: TransferState::Failed, .. }],
         "{failed:?}"
     );
 }

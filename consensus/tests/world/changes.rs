@@ -4,6 +4,7 @@ use super::{MS, PendingCall, SECOND, World, advance};
 use holdfast_consensus::change::{ChangeRefusal, next_step};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::types::*;
+use std::assert_matches;
 
 /// A configuration of these members, named `n1`, `n2` and so on.
 pub(crate) fn members_of(voters: &[u64], learners: &[u64]) -> Membership {
@@ -50,8 +51,9 @@ impl World {
                     Ok(ticket) => {
                         advance(self, SECOND);
                         let outcome = &self.outcomes[&ticket];
-                        assert!(
-                            matches!(outcome, Outcome::Committed { .. }),
+                        assert_matches!(
+                            outcome,
+                            Outcome::Committed { .. },
                             "{step:?}: {outcome:?}"
                         );
                     }

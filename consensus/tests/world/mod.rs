@@ -18,6 +18,7 @@ use holdfast_consensus::replica::{Replica, ReplicaConfig};
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::types::*;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) type Node = Replica<MemoryLog, MemoryMachine>;
@@ -344,7 +345,7 @@ impl World {
         match (pending.value, outcome) {
             (Some(value), Outcome::Committed { result, .. }) => {
                 let reply = MemoryReply::decode(&result).expect("a reply of the machine");
-                assert!(matches!(reply, MemoryReply::Now(_)), "a push is not rejected");
+                assert_matches!(reply, MemoryReply::Now(_), "a push is not rejected");
                 // The write must be locally visible unless the wait for that timed out.
                 let bound = pending.deadline.min(pending.at + self.config.read_your_writes);
                 let process = self.members[node].process.as_ref().expect("the node is running");

@@ -32,7 +32,7 @@ impl AssignToMember {
     /// [`Rule::Owner`].
     pub fn check_member(&self, members: &Membership) -> Result<(), Rule> {
         let is_member = members.names.get(&self.member) == Some(&self.assign.owner.node);
-        is_member.then_some(()).ok_or(Rule::Owner)
+        is_member.ok_or(Rule::Owner)
     }
 
     /// Encodes the entry with a request id that is unique in the cluster.

@@ -84,7 +84,7 @@ impl CheckedCommand {
             TopicOperation::Link(c) => return Ok(c.validate()?),
         }
         let is_valid = self.policy.visibility_timeout_ms != Some(Some(0));
-        is_valid.then_some(()).ok_or(TopicRule::VisibilityTimeout)
+        is_valid.ok_or(TopicRule::VisibilityTimeout)
     }
 
     /// Encodes the entry. Without a policy or checked topics it has the type of its operation, so

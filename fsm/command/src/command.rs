@@ -389,7 +389,7 @@ impl PutMember {
             && (1..=rules::MEMBER_NAME_MAX).contains(&self.name.len())
             && self.http.len() <= rules::MEMBER_TEXT_MAX
             && self.build.len() <= rules::MEMBER_TEXT_MAX;
-        fits.then_some(()).ok_or(Rule::Member)
+        fits.ok_or(Rule::Member)
     }
 }
 

@@ -72,7 +72,6 @@ pub fn topic_name(name: &str) -> Result<(), Rule> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let has_valid_length = !name.is_empty() && name.len() <= TOPIC_NAME_MAX;
     (has_valid_length && name != "." && name != ".." && name.bytes().all(legal))
-        .then_some(())
         .ok_or(Rule::TopicName)
 }
 
@@ -81,7 +80,7 @@ pub fn topic_name(name: &str) -> Result<(), Rule> {
 /// # Errors
 /// [`Rule::TopicPartitions`].
 pub fn partitions(count: u32) -> Result<(), Rule> {
-    (1..=PARTITIONS_MAX).contains(&count).then_some(()).ok_or(Rule::TopicPartitions)
+    (1..=PARTITIONS_MAX).contains(&count).ok_or(Rule::TopicPartitions)
 }
 
 /// Checks the retention of a topic, in milliseconds.
@@ -89,7 +88,7 @@ pub fn partitions(count: u32) -> Result<(), Rule> {
 /// # Errors
 /// [`Rule::TopicRetention`].
 pub fn retention(milliseconds: Option<u64>) -> Result<(), Rule> {
-    (milliseconds != Some(0)).then_some(()).ok_or(Rule::TopicRetention)
+    (milliseconds != Some(0)).ok_or(Rule::TopicRetention)
 }
 
 /// Checks the owner of a partition.
@@ -98,7 +97,7 @@ pub fn retention(milliseconds: Option<u64>) -> Result<(), Rule> {
 /// [`Rule::Owner`].
 pub fn owner(owner: &Owner) -> Result<(), Rule> {
     let named = (1..=MEMBER_NAME_MAX).contains(&owner.node.len());
-    (named && owner.volume != VolumeId(0)).then_some(()).ok_or(Rule::Owner)
+    (named && owner.volume != VolumeId(0)).ok_or(Rule::Owner)
 }
 
 /// Checks the tails of an attachment; how many there must be is known only when it is applied.
@@ -106,7 +105,7 @@ pub fn owner(owner: &Owner) -> Result<(), Rule> {
 /// # Errors
 /// [`Rule::Tails`].
 pub fn tails(tails: &[u64]) -> Result<(), Rule> {
-    (tails.len() as u64 <= u64::from(PARTITIONS_MAX)).then_some(()).ok_or(Rule::Tails)
+    (tails.len() as u64 <= u64::from(PARTITIONS_MAX)).ok_or(Rule::Tails)
 }
 
 /// Checks a key of the `kv` table.
@@ -114,7 +113,7 @@ pub fn tails(tails: &[u64]) -> Result<(), Rule> {
 /// # Errors
 /// [`Rule::KvKey`].
 pub fn kv_key(key: &[u8]) -> Result<(), Rule> {
-    (1..=KV_KEY_MAX).contains(&key.len()).then_some(()).ok_or(Rule::KvKey)
+    (1..=KV_KEY_MAX).contains(&key.len()).ok_or(Rule::KvKey)
 }
 
 /// Checks a value of the `kv` table.
@@ -122,7 +121,7 @@ pub fn kv_key(key: &[u8]) -> Result<(), Rule> {
 /// # Errors
 /// [`Rule::KvValue`].
 pub fn kv_value(value: &[u8]) -> Result<(), Rule> {
-    (value.len() <= KV_VALUE_MAX).then_some(()).ok_or(Rule::KvValue)
+    (value.len() <= KV_VALUE_MAX).ok_or(Rule::KvValue)
 }
 
 #[cfg(test)]

@@ -70,7 +70,6 @@ impl Backup {
     }
 
     /// Returns the snapshot with which a cluster of these members starts at `index`. Log time and request ids are kept.
-    #[must_use]
     pub fn into_snapshot(self, index: Index, membership: Membership) -> Snapshot {
         (self.into_snapshot)(index, membership)
     }

@@ -108,7 +108,7 @@ pub(crate) struct Types {
 pub(crate) fn check_conversion(own: &Schema, converted: &Schema) -> Result<(), String> {
     let why = "the data before it has no field names, and this build has other types; first run the build that has \
         upgraded the cluster from Holdfast 0.1.3 or older";
-    (own.fingerprint == converted.fingerprint).then_some(()).ok_or_else(|| why.to_owned())
+    (own.fingerprint == converted.fingerprint).ok_or_else(|| why.to_owned())
 }
 
 /// Computes a hash, or fails to read the state.

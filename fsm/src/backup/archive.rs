@@ -226,6 +226,7 @@ mod tests {
     use holdfast_consensus::traits::{SnapshotSource, StateMachine};
     use holdfast_consensus::{Body, ClusterId, Entries, Entry, LogId, MemberId};
     use holdfast_log::{LogOptions, MemDisk};
+    use std::assert_matches;
 
     fn state(group: u64, commands: Vec<Bytes>, edit: fn(Image) -> Image) -> Vec<u8> {
         let options = StoreOptions { group, ..StoreOptions::small(ClusterId(1), 1) };
@@ -286,8 +287,8 @@ mod tests {
             [&first[..], &image].concat(),
             [&streams(1001)[..], &last].concat(),
         ] {
-            assert!(matches!(verified(&bad), Err(BackupError::Image(_))));
-            assert!(matches!(restored(&bad), Err(BackupError::Image(_))));
+            assert_matches!(verified(&bad), Err(BackupError::Image(_)));
+            assert_matches!(restored(&bad), Err(BackupError::Image(_)));
         }
     }
 

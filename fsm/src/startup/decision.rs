@@ -234,6 +234,7 @@ impl From<Mismatch> for Refused {
 mod tests {
     use super::*;
     use holdfast_consensus::SnapshotMeta;
+    use std::assert_matches;
 
     /// A log of entries `base+1..=last`, all of term 2 (the base of term 1).
     fn log(base: u64, last: u64, snapshot: Option<LogId>) -> Recovered {
@@ -319,7 +320,7 @@ mod tests {
             assert!(text.contains("Put back the log") && !text.contains("new member"), "{text}");
         }
         let why = rejection(decide(&log(0, 0, None), &applied_to(1)));
-        assert!(matches!(why, Refused::StoreAhead { .. }), "the log is gone");
+        assert_matches!(why, Refused::StoreAhead { .. }, "the log is gone");
     }
 
     #[test]
@@ -338,7 +339,7 @@ mod tests {
             assert_eq!(decide(&fenced, &store), Plan::Look { fenced: "no header".to_owned() });
         }
         let foreign = StoreFacts::Foreign("of another cluster".to_owned());
-        assert!(matches!(rejection(decide(&fenced, &foreign)), Refused::Foreign(_)));
+        assert_matches!(rejection(decide(&fenced, &foreign)), Refused::Foreign(_));
     }
 
     #[test]
@@ -352,8 +353,8 @@ mod tests {
     #[test]
     fn unreadable_store_is_given_up_only_offline_and_for_a_complete_copy() {
         let unreadable = StoreFacts::Unreadable("EIO".to_owned());
-        assert!(matches!(decide_online(&log(0, 9, None), &unreadable), Plan::Keep { .. }));
-        assert!(matches!(decide(&log(0, 9, None), &unreadable), Plan::SetAside { .. }));
+        assert_matches!(decide_online(&log(0, 9, None), &unreadable), Plan::Keep { .. });
+        assert_matches!(decide(&log(0, 9, None), &unreadable), Plan::SetAside { .. });
         let entry = holdfast_consensus::damage::CorruptEntry { index: Index(4), known: None };
         for incomplete in [log(5, 9, None), Recovered { corrupt: vec![entry], ..log(0, 9, None) }] {
             let why = rejection(decide(&incomplete, &unreadable));
@@ -378,7 +379,7 @@ mod tests {
             for size in 1..=3 {
                 let members = holdfast_consensus::Membership::of_voters((1..=size).map(voter));
                 let log = Recovered { memberships: vec![(Index(1), members)], ..log(5, 9, None) };
-                assert!(matches!(decide(&log, &store), Plan::Refuse(_)));
+                assert_matches!(decide(&log, &store), Plan::Refuse(_));
                 assert_eq!(matches!(decide_online(&log, &store), Plan::Refuse(_)), size == 1);
             }
         }

@@ -149,6 +149,7 @@ pub(crate) fn set_aside<D: Disk>(disk: &D) -> Result<(), StoreFault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn set_aside_uses_an_unused_name() {
@@ -157,7 +158,7 @@ mod tests {
         let disk = holdfast_log::MemDisk::from_files(files.into());
         let options = StoreOptions::small(holdfast_consensus::ClusterId(1), 1);
         let found = facts(&disk, &options).unwrap();
-        assert!(matches!(found, StoreFacts::Untrusted(_)), "{found:?}");
+        assert_matches!(found, StoreFacts::Untrusted(_));
         set_aside(&disk).unwrap();
         let files = disk.files();
         let names: Vec<_> = files.iter().map(|(path, bytes)| (path.as_str(), bytes[0])).collect();

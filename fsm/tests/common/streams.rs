@@ -11,6 +11,7 @@ use holdfast_fsm::streams::{
 use holdfast_fsm::view::{Events, LIST_MAX, Position};
 use holdfast_fsm::{Metastore, OnceAnswer, Ticket};
 use holdfast_log::MemDisk;
+use std::assert_matches;
 
 /// A store with the stream `s`, and its log time.
 pub(crate) struct Fixture(pub(crate) Metastore<MemDisk>, pub(crate) Micros);
@@ -46,7 +47,7 @@ impl Fixture {
     pub(crate) fn delete_acknowledged(&mut self, is_on: bool) {
         let command = on_stream(StreamOperation::Alter(Change::default()));
         let request = StreamRequest { command, delete_acknowledged: Some(is_on) };
-        assert!(matches!(self.request(None, &request), Done { .. }));
+        assert_matches!(self.request(None, &request), Done { .. });
     }
 
     pub(crate) fn request(
@@ -79,7 +80,7 @@ impl Fixture {
     pub(crate) fn trim(&mut self) -> usize {
         let mut entries = 0;
         while self.0.view().trim_due().expect("read").value.1.is_some_and(|due| due <= self.1) {
-            assert!(matches!(self.apply(&StreamCommand::Trim), Trimmed(1..=256)));
+            assert_matches!(self.apply(&StreamCommand::Trim), Trimmed(1..=256));
             entries += 1;
         }
         entries

@@ -9,6 +9,7 @@ use holdfast_consensus::traits::{SnapshotSink, StateMachine};
 use holdfast_fsm::Metastore;
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{Op, RandomLoss};
+use std::assert_matches;
 
 fn digest_at(digests: &[u128], last: LogId) -> u128 {
     digests[usize::try_from(last.index.0).expect("small")]
@@ -120,10 +121,7 @@ fn reopen_recovers_from_random_disk_errors() {
                 Err(_) => {
                     reopened += 1;
                     while let Err(fault) = machine.reopen() {
-                        assert!(
-                            matches!(fault, StoreFault::Poisoned { .. }),
-                            "seed {seed}: {fault}"
-                        );
+                        assert_matches!(fault, StoreFault::Poisoned { .. }, "seed {seed}: {fault}");
                     }
                     let back = machine.applied();
                     assert_eq!(back.digest, digest_at(&want, back.last), "seed {seed}");

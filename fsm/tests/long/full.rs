@@ -8,6 +8,7 @@ use holdfast_consensus::traits::StateMachine;
 use holdfast_log::disk::layer::{DiskLayer, FileLayer};
 use holdfast_log::disk::{Disk, Mode};
 use holdfast_log::{MemDisk, MemFile};
+use std::assert_matches;
 use std::io;
 
 /// A disk that cannot preallocate.
@@ -63,13 +64,13 @@ fn check_rejects_and_recovers<D: Disk>(on: D, disk: &MemDisk) {
     let last = machine.applied().last;
     for _ in 0..3 {
         assert_eq!(machine.reopen().expect("it is open").last, last, "it was never closed");
-        assert!(matches!(apply(&mut machine, rejected), Err(StoreFault::Full { .. })));
+        assert_matches!(apply(&mut machine, rejected), Err(StoreFault::Full { .. }));
         let read = view.kv_get(&bytes("k1")).expect("reads continue");
         assert_eq!((read.applied, read.value.is_some()), (Index(rejected - 1), true));
     }
     let durable = machine.applied().durable;
     assert_eq!(machine.begin_checkpoint().expect("it is deferred").durable, durable);
-    assert!(matches!(machine.checkpoint(), Err(StoreFault::Full { .. })));
+    assert_matches!(machine.checkpoint(), Err(StoreFault::Full { .. }));
     assert_eq!(machine.reopen().expect("it is open").last, last, "it was never closed");
     machine.make_room();
     assert!(machine.low(), "there is still no space");
@@ -126,7 +127,7 @@ fn restore_uses_reserve_and_skips_hopeless_attempts() {
             use holdfast_consensus::traits::SnapshotSink;
             chunks.iter().try_for_each(|chunk| sink.put_chunk(sink.offset(), chunk))
         });
-        assert!(matches!(tried, Err(StoreFault::Full { .. })), "attempt {attempt}: {tried:?}");
+        assert_matches!(tried, Err(StoreFault::Full { .. }), "attempt {attempt}: {tried:?}");
         machine.reopen().expect("the live store is healthy");
         machine.make_room();
         assert!(view.kv_get(&bytes("k1")).expect("reads continue").value.is_some());

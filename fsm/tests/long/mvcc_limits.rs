@@ -11,6 +11,7 @@ use holdfast_fsm::mvcc::{
 };
 use holdfast_fsm::{Metastore, StoreOptions};
 use holdfast_log::MemDisk;
+use std::assert_matches;
 
 #[test]
 fn keys_per_entry_are_limited() {
@@ -70,7 +71,7 @@ fn range_delete_on_full_disk_leaves_store_open() {
     }
     replica.commit(&delete(all()));
     let rejected = replica.apply(delete(all()).encode(0).unwrap());
-    assert!(matches!(rejected, Err(StoreFault::Full { .. })), "the overlay is full: {rejected:?}");
+    assert_matches!(rejected, Err(StoreFault::Full { .. }), "the overlay is full: {rejected:?}");
     assert_eq!(replica.read(None), Ok(Vec::new()));
     disk.set_budget(None);
     replica.store.reopen().unwrap();

@@ -8,6 +8,7 @@ use holdfast_fsm::mvcc::{
     KeyRange, KeyValue, Op, OpResult, Queried, Range, RangeEnd, Room, Select, SortBy, Txn,
 };
 use holdfast_log::MemDisk;
+use std::assert_matches;
 
 fn size(records: &[KeyValue]) -> usize {
     records.iter().map(KeyValue::size).sum()
@@ -31,7 +32,7 @@ fn oversized_range_with_limit_returns_shorter_page() {
     assert_eq!(values(&by_value, 65), (3..66).rev().collect::<Vec<_>>());
     let twice = Txn { success: vec![Op::Range(limited); 2], ..Txn::default() };
     for result in replica.store.view().query(&twice).unwrap().value.unwrap().results {
-        assert!(matches!(result, OpResult::Range(page) if page.more && page.records.len() == 31));
+        assert_matches!(result, OpResult::Range(page) if page.more && page.records.len() == 31);
     }
 }
 

@@ -5,6 +5,7 @@ use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
 use holdfast_fsm::Plan;
+use std::assert_matches;
 
 /// Neither the inspection nor the digest at open covers a store of this size.
 #[test]
@@ -23,7 +24,7 @@ fn large_store_with_a_flipped_value_is_set_aside() {
         disk.flip_bit("store/meta.redb", block * 4096, 0).expect("it exists");
     }
     let plan = try_start(&disk.kill()).expect("starts").plan;
-    assert!(matches!(plan, Plan::SetAside { .. }), "{plan:?}");
+    assert_matches!(plan, Plan::SetAside { .. });
 }
 
 #[test]

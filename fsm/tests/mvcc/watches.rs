@@ -2,12 +2,13 @@ use crate::common::replica::{COMPACTED, Replica, SECOND, all, delete, put};
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Trim};
 use holdfast_fsm::mvcc::{KeyRange, KeyValue, Notification, Retention, WatchRequest, Watchers};
+use std::assert_matches;
 
 fn watch(replica: &Replica, keys: KeyRange, start: Option<u64>) -> Watchers {
     let mut watchers = Watchers::default();
     watchers
         .create(WatchRequest { start, progress: true, ..WatchRequest::of(keys) }, &replica.head());
-    assert!(matches!(watchers.poll(&replica.head()), Some(Notification::Created { id: 0, .. })));
+    assert_matches!(watchers.poll(&replica.head()), Some(Notification::Created { id: 0, .. }));
     watchers
 }
 

@@ -84,7 +84,7 @@ impl RealDisk {
         let root = root.into();
         let mut missing = Vec::new();
         let mut at = root.as_path();
-        while !at.as_os_str().is_empty() && !at.exists() {
+        while !at.is_empty() && !at.exists() {
             missing.push(at.to_path_buf());
             let Some(parent) = at.parent() else { break };
             at = parent;
@@ -107,7 +107,7 @@ impl RealDisk {
                 return Err(with_context("create directory", dir, &e));
             }
             let parent = match dir.parent() {
-                Some(parent) if !parent.as_os_str().is_empty() => parent,
+                Some(parent) if !parent.is_empty() => parent,
                 _ => Path::new("."),
             };
             sync_directory(parent)?;

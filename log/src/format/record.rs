@@ -298,8 +298,8 @@ pub(crate) fn encode_batch(
         head.prev.term.0,
         head.prev.index.0,
     ];
-    for (slot, field) in body.chunks_exact_mut(8).zip(fields) {
-        slot.copy_from_slice(&field.to_le_bytes());
+    for (slot, field) in body.as_chunks_mut().0.iter_mut().zip(fields) {
+        *slot = field.to_le_bytes();
     }
     let count = u32::try_from(items.len()).unwrap_or(u32::MAX);
     body[48..52].copy_from_slice(&count.to_le_bytes());

@@ -7,6 +7,7 @@ use crate::format::segment::{
 use crate::mem_disk::MemDisk;
 use holdfast_consensus::ClusterId;
 use proptest::prelude::*;
+use std::assert_matches;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
@@ -240,7 +241,7 @@ fn record_at_wrong_offset_is_invalid() {
     moved.extend_from_slice(&bytes);
     let file = file_with(&moved);
     let mut scanner = Scanner::new(&file, 5, cursor(9), file.len().unwrap());
-    assert!(matches!(scanner.step().unwrap(), Step::Blank(FIRST_BATCH)));
+    assert_matches!(scanner.step().unwrap(), Step::Blank(FIRST_BATCH));
     assert!(!scanner.resync().unwrap());
 }
 
@@ -289,9 +290,9 @@ fn wrong_segment_id_or_chain_is_detected() {
     encode_batch(&mut bytes, at(9), &head(), &every_kind());
     let file = file_with(&bytes);
     let mut other = Scanner::new(&file, 6, cursor(9), file.len().unwrap());
-    assert!(matches!(other.step().unwrap(), Step::Bad(FIRST_BATCH, _)));
+    assert_matches!(other.step().unwrap(), Step::Bad(FIRST_BATCH, _));
     let mut unchained = Scanner::new(&file, 5, cursor(8), file.len().unwrap());
-    assert!(matches!(unchained.step().unwrap(), Step::Unchained(FIRST_BATCH)));
+    assert_matches!(unchained.step().unwrap(), Step::Unchained(FIRST_BATCH));
 }
 
 #[test]
@@ -311,8 +312,8 @@ fn entry_with_wrong_crc_is_never_returned() {
     // The record verifies: these are the bytes that were written.
     let file = file_with(&bytes);
     let mut scanner = Scanner::new(&file, 5, cursor(9), file.len().unwrap());
-    assert!(matches!(scanner.step().unwrap(), Step::Record(_)));
-    assert!(matches!(scanner.step().unwrap(), Step::Record(_)));
+    assert_matches!(scanner.step().unwrap(), Step::Record(_));
+    assert_matches!(scanner.step().unwrap(), Step::Record(_));
     let record = Bytes::from(bytes.split_off(usize::try_from(offsets[0]).unwrap()));
     assert_eq!(shared_entry(&record).unwrap_err(), "the entry's own CRC does not match");
 }

@@ -223,7 +223,7 @@ impl SegmentHeader {
     /// The two blocks at the start of a segment, with a copy of the header in each.
     pub(crate) fn blocks(&self) -> Vec<u8> {
         let (mut blocks, header) = (vec![0; 2 * BLOCK_BYTES], self.encode());
-        for block in blocks.chunks_exact_mut(BLOCK_BYTES) {
+        for block in blocks.as_chunks_mut::<BLOCK_BYTES>().0 {
             block[..HEADER_LEN].copy_from_slice(&header);
         }
         blocks

@@ -88,7 +88,7 @@ pub(crate) fn files_from_input(data: &[u8]) -> Option<BTreeMap<String, Vec<u8>>>
         return Some(BTreeMap::from([(path, rest.to_vec())]));
     }
     let mut files = sample_files();
-    for mutation in rest.chunks_exact(5) {
+    for mutation in rest.as_chunks::<5>().0 {
         corrupt(&mut files, mutation);
     }
     Some(files)

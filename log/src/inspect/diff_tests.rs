@@ -4,6 +4,7 @@ use bytes::Bytes;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::LogStore;
 use holdfast_consensus::{Entries, MemberId, Seq};
+use std::assert_matches;
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -191,9 +192,9 @@ fn recycled_segment_fails_the_comparison() {
     let others: Vec<_> = (1..=10).map(|index| entry(1, index, "y")).collect();
     let other = log(1, CLUSTER, &others, 10, 1);
     let evidence = evidence(&disk).unwrap();
-    assert!(matches!(evidence.seen(Index(5)), Ok(Some(Seen::Entry { .. }))));
+    assert_matches!(evidence.seen(Index(5)), Ok(Some(Seen::Entry { .. })));
     let (path, bytes) = other.files().into_iter().find(|(p, _)| p.starts_with("log/0")).unwrap();
     disk.open(&path, crate::Mode::Write).unwrap().write_at(0, &bytes).unwrap();
     let seen = evidence.seen(Index(5));
-    assert!(matches!(seen, Err(LogFault::Unopened { .. })), "{seen:?}");
+    assert_matches!(seen, Err(LogFault::Unopened { .. }));
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::traits::{LogReader, LogStore, SpareWork};
 use holdfast_consensus::{Body, Entries, Entry, HardState, LogId, MemberId, Seq, Term};
+use std::assert_matches;
 
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 32 << 10 };
 const STEP: u64 = 4 << 10;
@@ -287,7 +288,7 @@ fn transient_read_error_is_repaired_without_writing() {
     let (found, _) = pass(&mut scrub);
     let runs: Vec<_> = found.iter().filter_map(|f| f.entries).collect();
     assert_eq!(runs, [(Index(1), Index(1))], "{found:?}");
-    assert!(matches!(found[0].fault(), Some(LogFault::Damaged { first: Index(1), .. })));
+    assert_matches!(found[0].fault(), Some(LogFault::Damaged { first: Index(1), .. }));
     disk.clear_failures();
     let before = disk.files();
     assert_eq!(log.repair(&[command(1)]), Ok(vec![Index(1)]), "the entry is intact");

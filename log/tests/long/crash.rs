@@ -12,6 +12,7 @@ use holdfast_consensus::{
 };
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op, PowerLoss, RandomLoss};
 use holdfast_log::{Log, LogOptions, MemDisk, Owner};
+use std::assert_matches;
 
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 32 << 10 };
 
@@ -408,7 +409,7 @@ fn reopen_after_fault_keeps_only_acknowledged_writes() {
             let old = model.clone();
             if let Err(fault) = run_step(&mut log, &step, &mut model) {
                 disk.clear_failures();
-                assert!(matches!(fault, LogFault::Poisoned { .. }), "{what}: {fault}");
+                assert_matches!(fault, LogFault::Poisoned { .. }, "{what}: {fault}");
                 if !matches!(step, Step::Spares) {
                     assert!(log.watermark(Index(0)).is_err(), "{what}: poisoned until reopened");
                 }

@@ -1,6 +1,7 @@
 //! The size of the log over long runs of replicas.
 
 use crate::common::retention::{BOUND, Cluster, MINIMUM, SECOND, SEGMENT, policy};
+use std::assert_matches;
 
 #[test]
 fn log_stays_bounded_with_a_follower_down() {
@@ -34,7 +35,7 @@ fn snapshot_interval_grows_with_state_unless_fixed() {
         assert!(cluster.log_bytes(0) <= 2_000_000 + 5 * SEGMENT);
         cluster.nodes[0].snapshots - before
     });
-    assert!(matches!(snapshots, [1..=3, 29..=31, 5..=7]), "{snapshots:?}");
+    assert_matches!(snapshots, [1..=3, 29..=31, 5..=7]);
 }
 
 #[test]

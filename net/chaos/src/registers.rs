@@ -257,6 +257,7 @@ fn lines(operations: &[Operation]) -> String {
 mod tests {
     use super::*;
     use holdfast_sim::history::lines::parse;
+    use std::assert_matches;
 
     fn did(registers: &Registers, process: u32, action: Action, became: Became) {
         let begun = registers.begin(process, registers.pick(0), action);
@@ -316,7 +317,7 @@ mod tests {
             // The simulator's own command reads the file, and says the same.
             let kept = parse(&std::fs::read_to_string(&file).expect("kept")).expect("a history");
             let again = search::check(&kept, EFFORT, &mut |_| {});
-            assert!(matches!(again, Outcome::Fails(_)), "{lie}: {again:?}");
+            assert_matches!(again, Outcome::Fails(_), "{lie}: {again:?}");
         }
     }
 

@@ -14,6 +14,7 @@ use holdfast_env as env;
 use holdfast_env::Task;
 use holdfast_sim_node::testbed::Testbed;
 use holdfast_socket::transport::{Listener, Transport};
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +127,7 @@ fn session_retries_unknown_outcome_with_same_sequence() {
         let call = put(&session);
         assert_eq!(node.respond(unknown_outcome()).await, Some((1, 1)));
         assert_eq!(node.respond(written(&Answer::KvStored)).await, Some((1, 1)));
-        assert!(matches!(node.outcome_of(call).await, Ok(7)));
+        assert_matches!(node.outcome_of(call).await, Ok(7));
     });
 }
 
@@ -137,7 +138,7 @@ fn plain_write_with_unknown_outcome_is_not_retried() {
         let caller = client.clone();
         let call = env::spawn(async move { caller.put("k", "v").await });
         assert_eq!(node.respond(unknown_outcome()).await, None);
-        assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+        assert_matches!(node.outcome_of(call).await, Err(Error::Unknown(_)));
     });
 }
 
@@ -177,7 +178,7 @@ fn expired_slot_is_replaced_unless_outcome_is_unknown() {
         assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((1, 1)));
         assert_eq!(node.respond(unknown_outcome()).await, Some((2, 1)));
         assert_eq!(node.respond(written(&Answer::SessionExpired)).await, Some((2, 1)));
-        assert!(matches!(node.outcome_of(call).await, Err(Error::Unknown(_))));
+        assert_matches!(node.outcome_of(call).await, Err(Error::Unknown(_)));
     });
 }
 
@@ -214,7 +215,7 @@ async fn check_pending_write_moves_to_new_leader(old: MemberId) {
     let mut leader = MockNode::handshake(&other, 2).await;
     leader.send(0, ResponseBody::Leader(Term(2), MemberId(2))).await;
     assert_eq!(leader.respond(written(&Answer::KvStored)).await, Some((1, 1)));
-    assert!(matches!(leader.outcome_of(call).await, Ok(7)));
+    assert_matches!(leader.outcome_of(call).await, Ok(7));
 }
 
 /// This happens in a rolling restart. The backoff of an idle client soon exceeds the timeout of a
@@ -234,7 +235,7 @@ fn call_skips_backoff_after_graceful_disconnect() {
             let (id, _) = node.write().await;
             node.send(0, ResponseBody::Leaving).await;
             node.send(id, written(&Answer::KvStored)).await;
-            assert!(matches!(call.await, Ok(Ok(7))));
+            assert_matches!(call.await, Ok(Ok(7)));
         }
     });
 }
@@ -256,6 +257,6 @@ fn call_after_timeout_avoids_silent_leader() {
             _ = follower.respond(written(&Answer::KvStored)) => {}
             _ = leader.write() => panic!("the silent leader was asked again"),
         }
-        assert!(matches!(calls.await, Ok((Err(Error::Unknown(_)), Ok(7)))));
+        assert_matches!(calls.await, Ok((Err(Error::Unknown(_)), Ok(7))));
     });
 }

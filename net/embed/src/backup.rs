@@ -86,7 +86,7 @@ fn write_to(
     let name = path.file_name().and_then(OsStr::to_str);
     let name =
         name.ok_or_else(|| failed(ErrorKind::Invalid, "give a file name in UTF-8".to_owned()))?;
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let parent = path.parent().filter(|parent| !parent.is_empty());
     env::open_disk(parent.unwrap_or(Path::new(".")))
         .and_then(|disk| write(&disk, name, clock::random_u64()?))
         .map_err(|error| match error.kind() {

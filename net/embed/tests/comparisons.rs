@@ -30,7 +30,7 @@ async fn three(cluster: &Cluster, hooks: &Hooks, adjust: fn(Builder) -> Builder)
 async fn is_disputed<const VERSION: u16>(host: &Member<VERSION>) {
     let hasty = host.with_timeout(Duration::from_secs(1));
     let kind = async || sum(&hasty).await.map_err(|error| error.kind());
-    let is_diverged = |kind| (kind == Err(ErrorKind::Diverged)).then_some(()).ok_or(kind);
+    let is_diverged = |kind| (kind == Err(ErrorKind::Diverged)).ok_or(kind);
     eventually(async || is_diverged(kind().await)).await;
 }
 

@@ -12,6 +12,7 @@ use holdfast_durable::internal::{
 };
 use holdfast_sim::lab::MemDisk;
 use holdfast_sim::lab::mem_disk::{LoseAll, Op};
+use std::assert_matches;
 use std::io;
 
 const EIO: i32 = 5;
@@ -95,7 +96,7 @@ fn an_error_without_a_cause_counts_as_a_full_disk_if_the_disk_is_full() {
         hooks.fail(step);
         let fault =
             apply_through(&mut machine, 20).and_then(|()| machine.checkpoint()).unwrap_err();
-        assert!(matches!(fault, StoreFault::Full { .. }), "{fault}");
+        assert_matches!(fault, StoreFault::Full { .. });
         hooks.clear();
         disk.set_budget(None);
         assert!(machine.reopen().unwrap().last.index >= Index(10));
@@ -123,6 +124,6 @@ fn a_trial_without_room_says_so_and_leaves_no_copy() {
         machine.view().examiner().progress(Index(index))
     };
     let cramped = trial(2, Some(disk.used() + ROOM_FOR_ENTRIES));
-    assert!(matches!(&cramped, Progress::Done(Err(why)) if why.contains("no room")), "{cramped:?}");
-    assert!(matches!(trial(3, None), Progress::Done(Ok(_))));
+    assert_matches!(&cramped, Progress::Done(Err(why)) if why.contains("no room"));
+    assert_matches!(trial(3, None), Progress::Done(Ok(_)));
 }

@@ -241,10 +241,7 @@ fn a_wiped_founder_stops_serving_once_it_meets_its_cluster() {
         let mut hosts = cluster.start_all::<Counter>().await;
         hosts.extend([cluster.start(2).await, cluster.start(3).await]);
         for (host, rivals) in hosts.iter().zip([&["n2", "n3"][..], &["n1"]]) {
-            eventually(async || {
-                (host.status().rivals == rivals).then_some(()).ok_or(host.status())
-            })
-            .await;
+            eventually(async || (host.status().rivals == rivals).ok_or(host.status())).await;
         }
         let error = hosts[0].with_timeout(Duration::ZERO).execute(&1).await.unwrap_err();
         assert!(
@@ -281,7 +278,6 @@ fn the_status_shows_a_stopped_member_and_its_lag() {
                 Vec::from_iter(members.iter().map(|it| (it.is_connected, it.lag == Some(0))));
             (seen == [(true, true), (true, true), (false, false)]
                 && members[1].last_contact.is_some())
-            .then_some(())
             .ok_or(members)
         })
         .await;

@@ -96,7 +96,7 @@ fn a_new_command_waits_for_every_member_and_a_new_default_changes_nothing() {
             eventually(async || {
                 let status = new[0].status();
                 let is_known = status.members.iter().all(|member| member.version.is_some());
-                (status.is_ready() && is_known).then_some(()).ok_or(status)
+                (status.is_ready() && is_known).ok_or(status)
             })
             .await;
         }

@@ -66,6 +66,7 @@ impl<T: Send + 'static> TaskSet<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn dropping_the_set_cancels_a_task_that_waits() {
@@ -75,7 +76,7 @@ mod tests {
             std::future::pending().await
         });
         set.spawn(async { 7 });
-        assert!(matches!(set.join_next().await, Some(Ok(7))));
+        assert_matches!(set.join_next().await, Some(Ok(7)));
         drop(set);
         assert!(released.await.is_err());
     }
@@ -83,7 +84,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_reported_once() {
         let mut set = TaskSet::<()>::of(async { panic!("expected") });
-        assert!(matches!(set.join_next().await, Some(Err(Interrupted::Panicked(_)))));
+        assert_matches!(set.join_next().await, Some(Err(Interrupted::Panicked(_))));
         assert!(set.join_next().await.is_none());
     }
 }

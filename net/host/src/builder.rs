@@ -248,7 +248,7 @@ impl Builder {
 
     fn validate(self, address: SocketAddr) -> Result<Settings, ConfigError> {
         check_name("name", &self.name)?;
-        if self.data_dir.as_os_str().is_empty() {
+        if self.data_dir.is_empty() {
             return Err(wrong("data_dir", "is empty; give this member's data directory"));
         }
         self.check_members()?;

@@ -47,7 +47,7 @@ pub(crate) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) 
 pub fn tidy(text: &str) -> (&str, bool) {
     let trim = |c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}';
     let text = text.trim_matches(trim);
-    let inner = ['"', '\''].iter().find_map(|q| text.strip_prefix(*q)?.strip_suffix(*q));
+    let inner = ['"', '\''].iter().find_map(|q| text.strip_circumfix(*q, *q));
     (inner.unwrap_or(text).trim_matches(trim), inner.is_some())
 }
 

@@ -201,7 +201,7 @@ async fn must_be_of_member(
     fence: u64,
 ) -> Result<(), Error> {
     let members = reading(view, View::held).await??.membership;
-    record.is_of(name, &members).then_some(()).ok_or_else(|| lease_lost(name, fence))
+    record.is_of(name, &members).ok_or_else(|| lease_lost(name, fence))
 }
 
 fn listing(view: &View) -> Result<(u64, Brokers), ReadError> {
@@ -225,7 +225,7 @@ impl Service {
         self.authorize(cx, Need::Recent, "act as a broker", |caller| {
             let is_allowed = caller.may(Access::Write, Subject::Topic(""));
             let denied = || caller.forbidden(Access::Write, "all topics, as a broker does");
-            is_allowed.then_some(()).ok_or_else(denied)
+            is_allowed.ok_or_else(denied)
         })
     }
 

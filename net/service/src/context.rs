@@ -141,7 +141,7 @@ impl Context {
     /// Invariant: every administrative operation leaves a line in the audit log, whichever protocol carried it.
     pub(super) fn must_be_audited(&self) -> Result<(), Error> {
         let why = "an administrative request has no audit record";
-        self.is_audited.then_some(()).ok_or_else(|| Error::internal(why))
+        self.is_audited.ok_or_else(|| Error::internal(why))
     }
 
     /// Identifies the caller again if users or rights have changed, or if its token may have expired.

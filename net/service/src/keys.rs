@@ -371,7 +371,7 @@ pub(super) fn admit_list(caller: &Caller, prefix: &[u8]) -> Result<(), Error> {
 
 /// True if a listing of this prefix asks for the cluster's own keys.
 pub fn asks_for_reserved(prefix: &[u8]) -> bool {
-    prefix.starts_with(KV_RESERVED.strip_suffix(b"/").unwrap_or(KV_RESERVED))
+    prefix.starts_with(KV_RESERVED.trim_suffix(b"/"))
 }
 
 /// The ranges that a listing of this prefix omits for this caller.

@@ -202,7 +202,7 @@ fn cluster_gauges(node: &Node, groups: &[Replica], out: &mut Samples) {
         out.add("holdfast_raft_term", &labels, term);
     }
     let types = node.entry_types();
-    let outdated = Some(types.held_back_by).filter(|_| status.role == RoleKind::Leader);
+    let outdated = (status.role == RoleKind::Leader).then_some(types.held_back_by);
     // During a replacement two members have the same name. The name is up only if both are.
     let mut members = BTreeMap::from([(me.name.clone(), true)]);
     for seat in roster::others(node) {

@@ -235,7 +235,7 @@ fn brief(value: &Value) -> String {
 fn find<'a>(text: &'a str, key: &str) -> Option<(usize, &'a str)> {
     text.lines().enumerate().find_map(|(n, line)| {
         let line = line.trim();
-        let line = line.strip_prefix("[[").unwrap_or(line);
+        let line = line.trim_prefix("[[");
         let rest = line.strip_prefix(key)?.trim_start();
         let value = rest.strip_prefix('=').or(rest.strip_prefix("]]"))?;
         Some((n + 1, value.split('#').next().unwrap_or_default()))

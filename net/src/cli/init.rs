@@ -23,7 +23,7 @@ pub(super) struct InitArgs {
 
 pub(super) fn run(args: InitArgs) -> Result<(), Failure> {
     let settings = Sources::of_file(args.config).read()?.settings();
-    let dir = args.data_dir.or(settings.data_dir).filter(|dir| !dir.as_os_str().is_empty());
+    let dir = args.data_dir.or(settings.data_dir).filter(|dir| !dir.is_empty());
     let dir = dir.ok_or_else(|| {
         Failure::usage("pass the node's configuration file with --config, or else --data-dir")
     })?;

@@ -478,7 +478,7 @@ fn with_commands(error: &impl HasRemedy) -> String {
 /// Reports a usage error, as JSON if that was requested.
 fn report_usage_error(error: &clap::Error, args: &[String]) -> u8 {
     let text = error.to_string();
-    let why = text.strip_prefix("error: ").unwrap_or(&text);
+    let why = text.trim_prefix("error: ");
     let why = why.split("\n\nUsage:").next().unwrap_or(why);
     let why = why.split("\n\nFor more information").next().unwrap_or(why).trim();
     if args.iter().take_while(|arg| *arg != "--").any(|arg| arg == "--json") {
@@ -504,7 +504,6 @@ pub fn main() -> ExitCode {
 /// Runs a command line that starts with the program's name, and returns its exit status. The variables and the standard
 /// streams are those of the calling process, which may be simulated.
 #[doc(hidden)]
-#[must_use]
 pub fn execute(args: Vec<OsString>) -> LocalBoxFuture<'static, u8> {
     parse_and_run(args).boxed_local()
 }

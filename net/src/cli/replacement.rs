@@ -65,7 +65,7 @@ impl Drop for Replacement {
 }
 
 fn parent(file: &Path) -> &Path {
-    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    file.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."))
 }
 
 fn descriptor(file: &File) -> PathBuf {

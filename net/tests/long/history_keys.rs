@@ -14,6 +14,7 @@ use holdfast_node::hex::hex;
 use holdfast_service::preconditions::tag;
 use holdfast_socket::transport::Transport;
 use serde_json::Value;
+use std::assert_matches;
 use tokio::io::AsyncWriteExt;
 
 /// Writes binary keys and values of the largest size, more than one page of any protocol holds.
@@ -133,9 +134,7 @@ fn the_binary_protocol_rejects_history_commands() {
                 break it.response;
             }
         };
-        assert!(
-            matches!(response, ResponseBody::Refused(why) if why.message.contains("of this type"))
-        );
+        assert_matches!(response, ResponseBody::Refused(why) if why.message.contains("of this type"));
         assert_eq!(http(dev.http, "GET", "/v1/kv/k", b"").0, 404);
     });
 }

@@ -8,6 +8,7 @@ use holdfast_env as env;
 use holdfast_env::clock;
 use rustix::process::Signal;
 use serde_json::Value;
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -101,7 +102,7 @@ fn a_drain_continues_when_the_leader_is_killed() {
     let leader = dev.leader().0;
     let drained = if leader == "n3" { "n2" } else { "n3" };
     let begun = dev.run(&["node", "drain", drained, "--yes", "--timeout", "0.3"]);
-    assert!(matches!(begun.status.code(), Some(0 | 3)), "{}", stderr(&begun));
+    assert_matches!(begun.status.code(), Some(0 | 3), "{}", stderr(&begun));
     let again = restart(&dev.kill(&leader));
     dev.must(&["node", "drain", drained, "--yes", "--timeout", "60"]);
     let owned = owned(&dev, "orders");

@@ -4,6 +4,7 @@ use crate::common::clients::client;
 use crate::common::{Dev, http};
 use holdfast_client::{Error, Level};
 use holdfast_env as env;
+use std::assert_matches;
 use tokio::task::JoinSet;
 
 /// Heavy reads on a connection do not starve its writes.
@@ -46,6 +47,6 @@ async fn full_listings_are_sent_one_at_a_time() {
     for found in env::join_all(readers).await {
         assert_eq!(found.expect("read").len(), 40);
     }
-    assert!(matches!(client.get(vec![b'k'; 17 << 20], Level::Local).await, Err(Error::Invalid(_))));
+    assert_matches!(client.get(vec![b'k'; 17 << 20], Level::Local).await, Err(Error::Invalid(_)));
     dev.stop();
 }

@@ -3,6 +3,7 @@
 use crate::common::history::put;
 use crate::common::{Dev, done, fed, http_with, patient_options, wait_for_owner};
 use holdfast_client::{Client, Error, Level};
+use std::assert_matches;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_long_key_needs_a_grant_and_dev_restarts_with_users() {
@@ -27,7 +28,7 @@ async fn deleting_a_long_key_needs_a_grant_and_dev_restarts_with_users() {
     assert_eq!(http_with(port, "POST", "/v1/cluster/etcd", &[&bearer], b"").0, 403);
     let client = Client::with_token([dev.url(0)], patient_options(), token).expect("an endpoint");
     let denied = client.delete(key.clone()).await;
-    assert!(matches!(denied, Err(Error::Refused { code, .. }) if code == "forbidden"));
+    assert_matches!(denied, Err(Error::Refused { code, .. }) if code == "forbidden");
     assert!(client.get(key, Level::Local).await.expect("read").is_some());
     assert!(!dev.process.text().contains("cannot enable"), "{}", dev.process.text());
 }

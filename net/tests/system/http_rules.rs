@@ -2,6 +2,7 @@
 
 use crate::common::Dev;
 use crate::common::raw_http::{raw, with};
+use std::assert_matches;
 
 #[test]
 fn responses_arrive_while_the_client_is_still_sending() {
@@ -37,7 +38,7 @@ fn responses_arrive_while_the_client_is_still_sending() {
             "PUT {path} HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
         );
         let answer = raw(port, head.as_bytes());
-        assert!(matches!(answer.status, 404 | 405 | 413), "{path}: {answer:?}");
+        assert_matches!(answer.status, 404 | 405 | 413, "{path}: {answer:?}");
     }
     let asked = with(port, "PUT", "/v1/kv/a", &["expect: 100-continue"], "b");
     assert!(asked.status == 100 && asked.body.starts_with("HTTP/1.1 200"), "{asked:?}");

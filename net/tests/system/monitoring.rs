@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_net::config::Settings;
+use std::assert_matches;
 
 #[test]
 fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
@@ -34,7 +35,7 @@ fn an_undecodable_entry_is_logged_counted_and_skipped_by_every_member() {
         }
         for command in [Bytes::from_static(b"?"), whole.slice(..whole.len() - 1)] {
             let outcome = running.node.propose(command, PATIENCE).await;
-            assert!(matches!(outcome, Outcome::Committed { .. }), "{outcome:?}");
+            assert_matches!(outcome, Outcome::Committed { .. });
         }
         running.node.stop();
         running.join().await.expect("an orderly stop");

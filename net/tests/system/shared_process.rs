@@ -9,6 +9,7 @@ use holdfast_net::config::{ClientCerts, ClusterState, MemberEntry, Settings, Tab
 use holdfast_net::http::Server;
 use holdfast_net::node::{Node, Running};
 use hyper::{Method, StatusCode};
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -101,7 +102,7 @@ fn clusters_with_different_authorities_both_relay_requests() {
         let sent =
             ours[0].running.node.http.once_as(None, foreign, Method::GET, "/livez", PATIENCE);
         let sent = sent.await;
-        assert!(matches!(sent, Err(ClientError::CertificateRejected { .. })), "{sent:?}");
+        assert_matches!(sent, Err(ClientError::CertificateRejected { .. }));
         stop(ours.into_iter().chain(theirs)).await;
     });
 }

@@ -49,7 +49,7 @@ fn sum(bytes: &[u8]) -> u64 {
 /// Parses records up to the first invalid one.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Vec<Record> {
-    bytes.chunks_exact(RECORD).map_while(Record::decode).collect()
+    bytes.as_chunks::<RECORD>().0.iter().map_while(|record| Record::decode(record)).collect()
 }
 
 /// Reads a file's records. A missing file has none.

@@ -129,6 +129,7 @@ fn too_few(voters: &[Fact], half: &[usize]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// Finds the cause of a stall with a single voter set.
     fn blame(voters: &[Fact]) -> Blame {
@@ -167,7 +168,7 @@ mod tests {
     fn each_voter_set_needs_a_majority() {
         let mut five = voters(5);
         let joint = [vec![0, 1, 2], vec![0, 3]];
-        assert!(matches!(super::blame(&five, &joint), Blame::Code(_)));
+        assert_matches!(super::blame(&five, &joint), Blame::Code(_));
         five[3].runs = false;
         let Blame::Faults(why) = super::blame(&five, &joint) else { panic!("half of two") };
         assert!(why.contains("2 of 2 voters are needed, n4 is down"), "{why}");

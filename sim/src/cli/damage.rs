@@ -7,7 +7,6 @@ use holdfast_sim::damage::{Change, Corruption, DamageError, Step, plan};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 /// The file that a running node locks.
 const LOCK: &str = "lock";
@@ -124,8 +123,8 @@ impl Damage {
             _ => report(&e),
         })?;
         let exit_code = |e: DamageError| {
-            report(&e);
-            ExitCode::from(if matches!(e, DamageError::Nothing(_)) { FAILED } else { ENVIRONMENT })
+            let code = if matches!(e, DamageError::Nothing(_)) { FAILED } else { ENVIRONMENT };
+            fail(code, format!("{}: {e}", self.dir.display()))
         };
         let steps = plan(&disk, requests, self.seed).map_err(exit_code)?;
         if !self.dry_run {

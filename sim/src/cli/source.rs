@@ -46,7 +46,7 @@ pub(super) fn parse_scenario(name: &str) -> Result<Play, String> {
 /// Reads `17`, `seed:17` or the path of a tape; reports what is wrong with it.
 pub(crate) fn source(text: &str, origin: &Origin) -> Exit<Source> {
     let usage_error = |why: &str| fail(USAGE, format!("{text}: {why}"));
-    if let Ok(seed) = text.strip_prefix("seed:").unwrap_or(text).parse() {
+    if let Ok(seed) = text.trim_prefix("seed:").parse() {
         let mode = origin.guard.unwrap_or(Mode::On);
         let play = origin.scenario.map(|play| play.guarded(mode).caused_by(origin.cause));
         return match play.transpose().map_err(|why| fail(USAGE, why))? {

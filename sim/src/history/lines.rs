@@ -252,6 +252,7 @@ fn key(fields: &Map<String, Json>) -> Option<String> {
 mod tests {
     use super::*;
     use crate::history::search::{Outcome, check};
+    use std::assert_matches;
 
     fn verdict(text: &str) -> Outcome {
         check(&parse(text).expect("reads"), 1 << 20, &mut |_| {})
@@ -291,7 +292,7 @@ mod tests {
         ];
         assert_eq!(verdict(&text.join("\n")), Outcome::Linearizable);
         let same = text.join("\n").replace("7", "\"x\"");
-        assert!(matches!(verdict(&same), Outcome::Fails(_)));
+        assert_matches!(verdict(&same), Outcome::Fails(_));
     }
 
     #[test]

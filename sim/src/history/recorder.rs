@@ -94,6 +94,7 @@ impl Recorder {
 mod tests {
     use super::*;
     use crate::history::search::{Outcome, check};
+    use std::assert_matches;
 
     #[test]
     fn operations_are_recorded_with_their_outcomes() {
@@ -112,6 +113,6 @@ mod tests {
         assert_eq!(check(&history, 1000, &mut |_| {}), Outcome::Linearizable);
         recorder.fail(1);
         let inconsistent = recorder.history();
-        assert!(matches!(check(&inconsistent, 1000, &mut |_| {}), Outcome::Fails(_)));
+        assert_matches!(check(&inconsistent, 1000, &mut |_| {}), Outcome::Fails(_));
     }
 }

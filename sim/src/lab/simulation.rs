@@ -152,7 +152,7 @@ impl<H: Harness> Simulation<H> {
 
     /// Adds a condition that must hold after every committed entry.
     pub fn invariant(self, name: &str, holds: impl Fn(&H::State) -> bool + 'static) -> Self {
-        self.check(name, move |state| holds(state).then_some(()).ok_or_else(String::new))
+        self.check(name, move |state| holds(state).ok_or_else(String::new))
     }
 
     /// Adds an invariant that says what is wrong. The report shows its message.

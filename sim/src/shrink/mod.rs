@@ -61,9 +61,7 @@ impl Size {
 /// The bit length of a decision's distance from its default.
 fn weight(decision: &Decision) -> u64 {
     match (&decision.value, &decision.calm) {
-        (Value::Number(value), Value::Number(calm)) => {
-            u64::from(u64::BITS - value.abs_diff(*calm).leading_zeros())
-        }
+        (Value::Number(value), Value::Number(calm)) => u64::from(value.abs_diff(*calm).bit_width()),
         _ => 1,
     }
 }

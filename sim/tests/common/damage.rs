@@ -4,6 +4,7 @@ use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_log::inspect;
 use holdfast_sim::world::script::Script;
+use std::assert_matches;
 
 pub(crate) const SECOND: u64 = 1_000_000;
 
@@ -14,7 +15,7 @@ pub(crate) fn put(n: u64) -> Command {
 
 pub(crate) fn write(script: &mut Script, node: usize, n: u64) {
     let outcome = script.propose(node, &put(n)).expect("every property holds");
-    assert!(matches!(outcome, Some(Outcome::Committed { .. })), "{n}: {outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Committed { .. }), "{n}: {outcome:?}");
 }
 
 /// Flips a bit in the body of each of these entries on a node that is down.

@@ -3,6 +3,7 @@
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::Command;
 use holdfast_sim::world::script::Script;
+use std::assert_matches;
 
 pub(crate) const NAMES: [&str; 3] = ["anna", "bert", "cleo"];
 
@@ -12,5 +13,5 @@ pub(crate) fn put(key: &str, value: &str) -> Command {
 
 pub(crate) fn write(script: &mut Script, node: usize, key: &str, value: &str) {
     let outcome = script.propose(node, &put(key, value)).expect("every property holds");
-    assert!(matches!(outcome, Some(Outcome::Committed { .. })), "{key}: {outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Committed { .. }), "{key}: {outcome:?}");
 }

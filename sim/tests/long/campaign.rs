@@ -7,6 +7,7 @@ use holdfast_sim::profile::Profile;
 use holdfast_sim::tape::Tape;
 use holdfast_sim::trace::text;
 use holdfast_sim::world::Groups;
+use std::assert_matches;
 
 #[test]
 fn default_campaign_passes_and_injects_every_fault() {
@@ -30,7 +31,7 @@ fn nondeterminism_is_a_violation() {
         run.summary.hash = calls.lock().unwrap().next().unwrap();
         run
     });
-    assert!(matches!(&totals.failed[..], [(0, it)] if it.property == campaign::DETERMINISM));
+    assert_matches!(&totals.failed[..], [(0, it)] if it.property == campaign::DETERMINISM);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::common::command::run;
 use holdfast_sim::history::lines;
 use holdfast_sim::history::search::{Outcome, check};
+use std::assert_matches;
 
 #[test]
 fn exported_run_is_linearizable_until_it_is_corrupted() {
@@ -10,6 +11,6 @@ fn exported_run_is_linearizable_until_it_is_corrupted() {
     let outcome = |text: &str| check(&lines::parse(text).expect("valid"), 200_000, &mut |_| {});
     assert_eq!(outcome(&text), Outcome::Linearizable);
     let corrupted = text.replace(r#""ok","f":"write""#, r#""fail","f":"write""#);
-    assert!(matches!(outcome(&corrupted), Outcome::Fails(_)));
+    assert_matches!(outcome(&corrupted), Outcome::Fails(_));
     assert_eq!(run("replay 1 --scenario orphan-sweep --history -").status.code(), Some(2));
 }

@@ -1,6 +1,7 @@
 //! How the page loads, takes keys, and survives a panic of the simulator.
 
 use crate::player::{Player, SIMULATOR_FILES, site};
+use std::assert_matches;
 use std::fs;
 use std::io::Write;
 use tempfile::TempDir;
@@ -137,7 +138,7 @@ fn a_panic_is_shown_as_a_violation_and_can_be_rewound() {
     player.page.click("#run");
     player.page.wait_for("q('#violation').innerText.includes('panic: an invariant is broken')");
     let shown = player.page.evaluate(&format!("play.time - {written_at}"));
-    assert!(matches!(shown.as_u64(), Some(20_500..=21_500)), "the page stops after {shown} us");
+    assert_matches!(shown.as_u64(), Some(20_500..=21_500), "the page stops after {shown} us");
     player.page.screenshot("site-violation.png");
 
     player.page.click("#save");

@@ -99,7 +99,7 @@ impl TopicChange {
         let is_valid = |(key, value): (&String, &Option<String>)| {
             is_label_key(key) && value.as_deref().is_none_or(is_label_value)
         };
-        self.labels.iter().all(is_valid).then_some(()).ok_or(TopicRule::Label)
+        self.labels.iter().all(is_valid).ok_or(TopicRule::Label)
     }
 }
 
@@ -113,7 +113,7 @@ fn is_label_value(value: &str) -> bool {
 }
 
 pub(super) fn schema(document: &[u8]) -> Result<(), TopicRule> {
-    (1..=SCHEMA_MAX).contains(&document.len()).then_some(()).ok_or(TopicRule::Schema)
+    (1..=SCHEMA_MAX).contains(&document.len()).ok_or(TopicRule::Schema)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@ use holdfast_consensus::{MemberId, Micros, Term};
 use holdfast_controller::auto_membership::{AutoMembership, Change, Request};
 use holdfast_controller::records::{Codec, Replaced, Rules};
 use holdfast_controller::{Action, Event, Peer};
+use std::assert_matches;
 
 const REPLACE: &str = r#"{"replace_after_s":60}"#;
 const VOTER: &str = r#"{"join":"voter"}"#;
@@ -153,12 +154,12 @@ fn a_replacement_needs_a_barrier_unchanged_conditions_and_a_stored_record() {
     for change in meanwhile {
         let (mut host, mut duty) = at_barrier();
         change(&mut host);
-        assert!(matches!(host.step(&mut duty, Event::Confirmed), Action::Wait(_)));
+        assert_matches!(host.step(&mut duty, Event::Confirmed), Action::Wait(_));
     }
     let (mut host, mut duty) = at_barrier();
-    assert!(matches!(host.step(&mut duty, Event::Confirmed), Action::Propose(_)));
+    assert_matches!(host.step(&mut duty, Event::Confirmed), Action::Propose(_));
     let failed = Event::Proposed(vec![Err("no quorum".to_owned())]);
-    assert!(matches!(host.step(&mut duty, failed), Action::Wait(_)));
+    assert_matches!(host.step(&mut duty, failed), Action::Wait(_));
 }
 
 #[test]

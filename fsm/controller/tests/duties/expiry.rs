@@ -4,6 +4,7 @@ use holdfast_controller::expiry::Expiry;
 use holdfast_controller::{Action, Duty, EntryTime, Event, LogClock, Proposal};
 use holdfast_fsm::expire::{EXPIRED_MAX, Expire};
 use holdfast_fsm::transaction::{Operation, Transaction};
+use std::assert_matches;
 
 fn put_with_ttl(host: &mut Host, key: &str, ttl_ms: u64) {
     let put =
@@ -80,7 +81,7 @@ fn a_key_that_was_proposed_by_an_estimate_that_ran_ahead_is_still_deleted_on_tim
     let replies = early.into_iter().map(|it| host.propose(it)).collect();
     assert!(host.get("k").is_some());
     let next = host.step(&mut expiry, Event::Proposed(replies));
-    assert!(matches!(next, Action::Wait(Expiry::POLL)));
+    assert_matches!(next, Action::Wait(Expiry::POLL));
     run(&mut host, &mut expiry, SECOND + Expiry::POLL);
     assert!(host.get("k").is_none());
 }

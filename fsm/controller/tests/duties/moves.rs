@@ -6,6 +6,7 @@ use holdfast_controller::records::brokers::{lease_key, record_key};
 use holdfast_controller::records::{Codec, PartitionGoals, Rules};
 use holdfast_controller::repair::Plan;
 use holdfast_controller::{Action, Duty, Event};
+use std::assert_matches;
 
 #[test]
 fn a_drained_node_ends_with_no_partitions_and_is_forgotten_after_it_leaves() {
@@ -116,7 +117,7 @@ fn after_a_slow_pass() -> (Host, Moves, Action<TakeCensus>) {
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[3]);
     host.run_moves(&mut moves, SECOND);
-    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
+    assert_matches!(host.step(&mut moves, Event::Timer), Action::Propose(_));
     host.advance(5 * SECOND);
     let next = host.step(&mut moves, Event::Proposed(Vec::new()));
     (host, moves, next)
@@ -125,8 +126,8 @@ fn after_a_slow_pass() -> (Host, Moves, Action<TakeCensus>) {
 #[test]
 fn a_volume_that_returns_after_a_slow_pass_is_noticed_at_once() {
     let (mut host, mut moves, next) = after_a_slow_pass();
-    assert!(matches!(next, Action::Wait(Moves::POLL)));
-    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Wait(_)), "it still rests");
+    assert_matches!(next, Action::Wait(Moves::POLL));
+    assert_matches!(host.step(&mut moves, Event::Timer), Action::Wait(_), "it still rests");
     host.set_peer(3, true, Some(0));
     host.run_moves(&mut moves, Moves::POLL);
     assert!(!goals(&host).is_lost(&owner(3)));
@@ -152,12 +153,12 @@ fn a_response_during_a_rest_counts_after_its_member_is_removed() {
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[]);
     host.run_moves(&mut moves, SECOND);
-    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Propose(_)));
+    assert_matches!(host.step(&mut moves, Event::Timer), Action::Propose(_));
     host.advance(5 * SECOND);
     host.step(&mut moves, Event::Proposed(Vec::new()));
     host.advance(19 * SECOND);
     host.set_peer(3, true, Some(0));
-    assert!(matches!(host.step(&mut moves, Event::Timer), Action::Wait(_)), "it still rests");
+    assert_matches!(host.step(&mut moves, Event::Timer), Action::Wait(_), "it still rests");
     host.set_peer(3, false, None);
     drain(&mut host, 3, &[3]);
     host.configure(voters([1, 2]));

@@ -52,7 +52,7 @@ impl<'de> Input<'de> {
             _ if head.first != F64 || bits == f64::MANTISSA_DIGITS => true,
             _ => float.is_nan() || f64::from(float as f32).to_bits() == head.argument,
         };
-        is_exact.then_some(()).ok_or_else(|| Error::new("the type would round this number"))
+        is_exact.ok_or_else(|| Error::new("the type would round this number"))
     }
 }
 

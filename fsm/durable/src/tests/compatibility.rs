@@ -10,6 +10,7 @@ use holdfast_consensus::types::{Index, SnapshotMeta};
 use holdfast_disk::MemDisk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const FILE: &str = "store/checkpoint";
@@ -88,7 +89,7 @@ fn a_newer_format_version_is_rejected() {
 fn a_snapshot_with_a_newer_entry_type_is_rejected() {
     let meta = SnapshotMeta { newest_type: 512, ..SnapshotMeta::default() };
     let fault = open(&MemDisk::new()).restore(&meta).err();
-    assert!(matches!(fault, Some(StoreFault::UnknownType { kind: 512, .. })));
+    assert_matches!(fault, Some(StoreFault::UnknownType { kind: 512, .. }));
 }
 
 #[test]

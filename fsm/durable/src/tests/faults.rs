@@ -6,6 +6,7 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{Applied, StateMachine};
 use holdfast_disk::mem_disk::{LoseAll, Op, Reach};
 use holdfast_disk::{Disk, MemDisk};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -119,7 +120,7 @@ fn a_failed_checkpoint_keeps_the_state_and_can_be_retried() {
         let before = machine.applied();
         disk.fail_next(op, "store");
         let failed = background_checkpoint(&mut machine);
-        assert!(matches!(failed, Err(StoreFault::Poisoned { .. })), "{op:?}: {failed:?}");
+        assert_matches!(failed, Err(StoreFault::Poisoned { .. }), "{op:?}: {failed:?}");
         assert_eq!(machine.reopen(), Ok(before), "{op:?}");
         background_checkpoint(&mut machine).unwrap();
         assert_eq!(lines(&open(&disk.crash(&mut LoseAll))), ["old", "new"], "{op:?}");
@@ -132,7 +133,7 @@ fn a_full_disk_is_reported_and_no_partial_file_remains() {
     let mut machine = with_unsaved_line(&disk);
     let files = disk.files();
     disk.set_budget(Some(disk.used() + 10));
-    assert!(matches!(background_checkpoint(&mut machine), Err(StoreFault::Full { .. })));
+    assert_matches!(background_checkpoint(&mut machine), Err(StoreFault::Full { .. }));
     assert_eq!(disk.files(), files);
     machine.reopen().unwrap();
     assert_eq!(lines(&machine), ["old", "new"]);

@@ -122,7 +122,7 @@ pub(super) fn note_name(number: u64) -> String {
 
 /// The number of a note.
 pub(super) fn note_number(name: &str) -> Option<u64> {
-    name.strip_prefix(NOTE)?.strip_suffix(REASON)?.parse().ok()
+    name.strip_circumfix(NOTE, REASON)?.parse().ok()
 }
 
 /// The copy that a reason file is about.

@@ -20,6 +20,7 @@ use holdfast_partitions::metadata::{
 };
 use holdfast_partitions::plane::{Cursor, PartitionStorage, Place, Volume};
 use holdfast_partitions::stamp::{CopyStamp, Owner, ResourceKind, Stamp, VolumeId, move_name};
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -123,7 +124,7 @@ fn leader_and_local_state_must_agree() {
         Guard::new().ask_leader(gone(), own, status, 1, ask)
     };
     let permit = ask(&ahead, &ahead).unwrap();
-    assert!(matches!(permit.proof(), Proof::Confirmed { index: Index(9), .. }), "{permit:?}");
+    assert_matches!(permit.proof(), Proof::Confirmed { index: Index(9), .. }, "{permit:?}");
     assert_eq!(ask(&ahead, &behind).unwrap_err(), Keep::LeaderUnknown);
     // The leader reports a deletion that the local state lacks at the same applied index.
     assert_eq!(ask(&behind, &ahead).unwrap_err().code(), "unknown");
@@ -246,7 +247,7 @@ impl Host for Node {
     }
 
     fn failed(&self, _what: &str, why: &Keep) {
-        assert!(matches!(why, Keep::Disk(_)), "{why}");
+        assert_matches!(why, Keep::Disk(_));
         self.events.borrow_mut().push("failed");
     }
 

@@ -131,7 +131,7 @@ pub(super) fn changes(ops: &[NameOp], at: usize, dir: &str) -> bool {
         let then = parent(name);
         // One level deeper, so that the moves of the directory itself are followed too.
         let now = after_moves(&format!("{then}/x"), &ops[at + 1..]);
-        parent(now.strip_prefix('/').unwrap_or(&now)) == dir
+        parent(now.trim_prefix('/')) == dir
     })
 }
 

@@ -21,7 +21,7 @@ impl DirId {
 
     fn now(path: &Path) -> io::Result<Self> {
         // The directory of a relative path without a parent is the current one.
-        let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+        let path = if path.is_empty() { Path::new(".") } else { path };
         fs::metadata(path).map(|meta| Self { device: meta.dev(), inode: meta.ino() })
     }
 

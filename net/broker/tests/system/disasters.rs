@@ -29,7 +29,7 @@ async fn eventually<T, E: Debug>(attempt: impl AsyncFn() -> Result<T, E>) -> T {
 }
 
 async fn until(what: &str, is_true: impl Fn() -> bool) {
-    eventually(async || is_true().then_some(()).ok_or(what)).await;
+    eventually(async || is_true().ok_or(what)).await;
 }
 
 impl Nodes {

@@ -52,7 +52,7 @@ impl Query {
     /// # Errors
     /// The rule that is violated.
     pub fn validate(&self) -> Result<(), Rule> {
-        let key = |key: &Bytes| (key.len() <= mvcc::KEY_MAX).then_some(()).ok_or(Rule::KvKey);
+        let key = |key: &Bytes| (key.len() <= mvcc::KEY_MAX).ok_or(Rule::KvKey);
         match self {
             Self::Key(name) if name.is_empty() => Err(Rule::KvKey),
             Self::Key(name) => key(name),

@@ -38,7 +38,7 @@ impl Node {
                     format!("cannot write the backup {}: {why}", path.display()).into(),
                 )
             };
-            let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+            let parent = path.parent().filter(|parent| !parent.is_empty());
             let disk = env::open_disk(parent.unwrap_or(Path::new("."))).map_err(failed)?;
             let partial = format!("{name}.{:016x}.tmp", clock::random_u64().map_err(failed)?);
             let parts = std::iter::from_fn(|| runtime.block_on(parts.next()));

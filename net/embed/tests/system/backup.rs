@@ -36,7 +36,7 @@ async fn assert_unavailable(host: &Host<Counter>, reason: &str) {
     let host = host.with_timeout(Duration::from_millis(100));
     eventually(async || {
         let error = host.execute(&1).await.expect_err("no cluster has formed");
-        error.to_string().contains(reason).then_some(()).ok_or(error)
+        error.to_string().contains(reason).ok_or(error)
     })
     .await;
 }

@@ -27,7 +27,7 @@ async fn calls_wait_for_the_cluster_and_say_why_they_fail() {
     eventually(async || {
         let error = first.with_timeout(Duration::from_secs(1)).execute(&1).await.unwrap_err();
         assert_eq!((error.kind(), error.is_safe_to_retry()), (ErrorKind::Unavailable, true));
-        error.to_string().contains("n2").then_some(()).ok_or(error)
+        error.to_string().contains("n2").ok_or(error)
     })
     .await;
     let (read, second) = tokio::join!(first.read(|counter| counter.0), cluster.start(2));

@@ -63,7 +63,7 @@ fn retries_run_once_and_leases_expire_across_killed_leaders() {
         servers.kill(leader).await;
         eventually(async || {
             let list = servers.ask(other, "list").await;
-            list.contains("leased: {}").then_some(()).ok_or(list)
+            list.contains("leased: {}").ok_or(list)
         })
         .await;
         let held = numbers(&servers.ask(other, "claim b 600000").await);
@@ -90,7 +90,7 @@ fn a_rolling_upgrade_adds_a_command() {
                 let expected = format!("n{} runs version 1, but version 2 is needed", n + 1);
                 eventually(async || {
                     let error = servers.send(1, &cancel).await.expect_err("a member is older");
-                    error.contains(&expected).then_some(()).ok_or(error)
+                    error.contains(&expected).ok_or(error)
                 })
                 .await;
             }

@@ -13,7 +13,7 @@ async fn assert_disputed<A: Replicated>(host: &Host<A>) {
     let hasty = host.with_timeout(READ_TIMEOUT);
     eventually(async || {
         let error = hasty.read(|_| ()).await.expect_err("a disputed state is not served");
-        (error.kind() == ErrorKind::Diverged).then_some(()).ok_or(error)
+        (error.kind() == ErrorKind::Diverged).ok_or(error)
     })
     .await;
 }

@@ -185,5 +185,5 @@ fn leadership(published: &Published) -> Option<(MemberId, Term)> {
 fn send(host: &HostCore, to: MemberId, payload: &Payload) -> Result<(), String> {
     let bytes = codec::encode("administrative message", payload).map_err(|e| e.to_string())?;
     let is_queued = host.peers.send_admin(to, &bytes);
-    is_queued.then_some(()).ok_or_else(|| "the connection is down or congested".to_owned())
+    is_queued.ok_or_else(|| "the connection is down or congested".to_owned())
 }

@@ -24,7 +24,7 @@ fn expand(path: &Path, home: Option<&Path>) -> Result<PathBuf, String> {
     let shown = path.display();
     if let Some(rest) = text.strip_prefix('~') {
         return match (rest.strip_prefix('/').or(rest.is_empty().then_some("")), home) {
-            (Some(_), Some(home)) => Ok(home.join(path.strip_prefix("~").unwrap_or(path))),
+            (Some(_), Some(home)) => Ok(home.join(path.trim_prefix("~"))),
             (Some(_), None) => Err(format!(
                 "{shown} needs a home directory, and HOME is not set; write the path out"
             )),

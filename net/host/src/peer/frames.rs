@@ -87,6 +87,7 @@ pub async fn write_envelope<W: AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn oversized_length_is_rejected_before_allocation() {
@@ -100,7 +101,7 @@ mod tests {
 
         bytes[56..60].copy_from_slice(&(1u32 << 20).to_le_bytes());
         let fault = read_envelope(&mut bytes.as_slice()).await.expect_err("must be refused");
-        assert!(matches!(fault, PeerFault::LongHandshake(_)), "{fault}");
+        assert_matches!(fault, PeerFault::LongHandshake(_));
     }
 
     #[tokio::test]

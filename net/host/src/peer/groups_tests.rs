@@ -2,6 +2,7 @@ use super::*;
 use crate::metrics::labels::Dropped;
 use bytes::Bytes;
 use holdfast_consensus::{Term, Ticket};
+use std::assert_matches;
 
 fn port(group: u64, to: &Arc<Mutex<Vec<MemberId>>>) -> Arc<Port> {
     let undelivered = Arc::clone(to);
@@ -25,16 +26,16 @@ fn groups_take_turns_and_have_separate_limits() {
     let (group_queues, undelivered) = (GroupQueues::default(), Arc::default());
     let (one, two) = (port(1, &undelivered), port(2, &undelivered));
     let to = MemberId(9);
-    assert!(matches!(group_queues.push(&one, to, forward(1)), Err((Dropped::PeerDown, _))));
+    assert_matches!(group_queues.push(&one, to, forward(1)), Err((Dropped::PeerDown, _)));
     group_queues.set_up(true);
     let capacity = QUEUE_BYTES / (1 << 20);
     for _ in 0..capacity - 1 {
         assert!(group_queues.push(&one, to, forward(1 << 20)).is_ok());
     }
-    assert!(matches!(
+    assert_matches!(
         group_queues.push(&one, to, forward(1 << 20)),
         Err((Dropped::PeerQueueFull, _))
-    ));
+    );
     assert!(group_queues.push(&two, to, forward(1)).is_ok());
     // The second group's small message waits for only one batch of the first group.
     let turn = || group_queues.try_take().map(|batch| (batch.port.group, batch.messages.len()));

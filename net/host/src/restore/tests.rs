@@ -12,6 +12,7 @@ use holdfast_log::mem_disk::{LoseAll, RandomLoss};
 use holdfast_log::restore::install_snapshot;
 use holdfast_log::{LogOptions, MemDisk};
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 
 const CLUSTER: ClusterId = ClusterId(9);
 const TIME: u64 = 5_000_000;
@@ -234,7 +235,7 @@ fn rejected_state_leaves_the_directory_unchanged() {
     let before = disk.files();
     let reject = |_: &Identity| Err::<(), _>(HostError::Machine("it is corrupt".into()));
     let error = HostDirectory::open(&real(&disk), &options(1), reject).err();
-    assert!(matches!(error, Some(HostError::Machine(_))), "{error:?}");
+    assert_matches!(error, Some(HostError::Machine(_)));
     assert!(disk.files() == before);
 }
 

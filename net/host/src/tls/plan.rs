@@ -30,7 +30,7 @@ impl Plan {
             return Ok(None);
         }
         let absolute = |key: &str, file: &Option<PathBuf>| {
-            let given = file.as_ref().filter(|file| !file.as_os_str().is_empty());
+            let given = file.as_ref().filter(|file| !file.is_empty());
             given.map(|file| path::absolute(key, file)).transpose()
         };
         let files = Files {

@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, Command, INITIAL, List, TIMEOUT, accepted, finish, retry};
 use holdfast_host::{Builder, CallError};
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::task::{Context, Waker};
@@ -27,7 +28,7 @@ async fn a_panic_in_apply_stops_the_replica_with_its_message() {
     cluster.push("n1", 1).await;
     // The entry is committed, so the host must not report that it had no effect.
     let result = host.execute(&Command::PushAndPanic, TIMEOUT).await;
-    assert!(matches!(result, Err(CallError::Unknown(_))), "{result:?}");
+    assert_matches!(result, Err(CallError::Unknown(_)));
 
     let reason = cluster.failure("n1").await;
     assert!(reason.contains("a bug in the application"), "{reason}");
@@ -42,7 +43,7 @@ async fn a_panic_in_an_additional_group_stops_only_that_group() {
     let group = finish("the group", cluster.host("n1").open_app::<List>(1)).await.unwrap();
     accepted(async || group.execute(&Command::Push(1), TIMEOUT).await).await;
     let result = group.execute(&Command::PushAndPanic, TIMEOUT).await;
-    assert!(matches!(result, Err(CallError::Unknown(_))), "{result:?}");
+    assert_matches!(result, Err(CallError::Unknown(_)));
 
     let reason = retry(async || group.status().stopped.clone().ok_or("it runs".into())).await;
     assert!(reason.contains("a bug in the application"), "{reason}");

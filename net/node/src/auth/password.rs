@@ -41,7 +41,7 @@ pub(crate) enum PasswordError {
 /// Checks a password that is to be stored.
 fn check(password: &str) -> Result<(), PasswordError> {
     let good = password.chars().count() >= LENGTH.0 && password.len() <= LENGTH.1;
-    good.then_some(()).ok_or(PasswordError::Length)
+    good.ok_or(PasswordError::Length)
 }
 
 /// The stored record that a password is verified against.
@@ -182,6 +182,7 @@ impl Drop for Attempt<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn verified_password_is_cached() {
@@ -196,7 +197,7 @@ mod tests {
         // The second check uses the cache, so it succeeds without a hashing permit.
         let _all = passwords.hashing.try_acquire().expect("nothing is hashed now");
         assert!(passwords.verify(None, stored(), "correct horse").await.expect("remembered"));
-        assert!(matches!(passwords.hash("short").await, Err(PasswordError::Length)));
+        assert_matches!(passwords.hash("short").await, Err(PasswordError::Length));
     }
 
     #[tokio::test]
@@ -206,7 +207,7 @@ mod tests {
         let flood: Vec<_> =
             (0..ATTEMPTS_PER_ADDRESS).map(|_| Attempt::start(&passwords, from(1))).collect();
         assert!(flood.iter().all(Result::is_ok));
-        assert!(matches!(Attempt::start(&passwords, from(1)), Err(PasswordError::Busy)));
+        assert_matches!(Attempt::start(&passwords, from(1)).err(), Some(PasswordError::Busy));
         assert!(Attempt::start(&passwords, from(2)).is_ok(), "other addresses are unaffected");
         drop(flood);
         assert!(passwords.in_flight.lock().expect("unpoisoned").is_empty());

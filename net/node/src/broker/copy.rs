@@ -217,7 +217,7 @@ impl LocalCopy {
         };
         let why =
             || format!("the cursor of {} is ahead, or belongs to another link", link.child.name);
-        self.with_cursor(link, advance).await?.then_some(()).ok_or_else(|| Error::conflict(why()))
+        self.with_cursor(link, advance).await?.ok_or_else(|| Error::conflict(why()))
     }
 
     /// The current links that have a cursor here, each with its next record.

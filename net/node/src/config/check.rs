@@ -75,7 +75,7 @@ impl Settings {
         let given = self.clone();
         let name = self.name.ok_or_else(|| wrong("name", "is missing; name this node"))?;
         check_name("name", &name)?;
-        let data_dir = self.data_dir.filter(|dir| !dir.as_os_str().is_empty());
+        let data_dir = self.data_dir.filter(|dir| !dir.is_empty());
         let data_dir = data_dir
             .ok_or_else(|| wrong("data_dir", "is missing; set it to this node's data directory"))?;
         let mut members = self.initial_members.unwrap_or_default();

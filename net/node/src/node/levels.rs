@@ -55,7 +55,7 @@ impl Levels {
     /// True once a minute at most.
     fn may_warn(&self, now: Micros) -> bool {
         let due = |at| (at == 0 || now >= at + WARN_EVERY).then_some(now.max(1));
-        self.warned_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+        self.warned_at.try_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
     }
 }
 

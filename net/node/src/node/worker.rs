@@ -574,6 +574,7 @@ fn change_counters(view: &View) -> Result<[u64; 2], ReadError> {
 mod tests {
     use super::*;
     use holdfast_consensus::Index;
+    use std::assert_matches;
 
     #[test]
     fn sweep_is_repeated_soon_if_the_replica_was_one_entry_behind() {
@@ -591,7 +592,7 @@ mod tests {
         assert_eq!(gate(Some(true), 0), Gate::Open);
         for swept in [None, Some(false)] {
             assert_eq!(gate(swept, GATE_TIMEOUT - 1), Gate::Closed);
-            assert!(matches!(gate(swept, GATE_TIMEOUT), Gate::OpenUnswept(_)));
+            assert_matches!(gate(swept, GATE_TIMEOUT), Gate::OpenUnswept(_));
         }
     }
 }

@@ -103,7 +103,7 @@ pub(super) fn find(format: Format, path: &str) -> Result<usize> {
 }
 
 fn missing(path: &str) -> Status {
-    let name = path.strip_prefix("/etcdserverpb.").unwrap_or(path);
+    let name = path.trim_prefix("/etcdserverpb.");
     let replaced =
         REPLACED.iter().find(|(grpc, json, _)| name.starts_with(grpc) || name.starts_with(json));
     let advice = replaced.map_or("see `holdfast --help`", |(.., advice)| advice);

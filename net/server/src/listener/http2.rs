@@ -190,8 +190,7 @@ impl Service<Request<Incoming>> for Requests {
         Box::pin(async move {
             let response = request_info.prepare(app.respond(request).await, &budget).await;
             // A streamed response keeps its request in flight until it ends.
-            let in_flight =
-                Some(in_flight).filter(|_| response.body().size_hint().exact().is_none());
+            let in_flight = response.body().size_hint().exact().is_none().then_some(in_flight);
             let slot = Arc::new((slot, in_flight));
             let keep = move |bytes| Bytes::from_owner(Unsent { bytes, _slot: Arc::clone(&slot) });
             Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&keep)))))

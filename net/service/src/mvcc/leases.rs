@@ -203,7 +203,7 @@ impl Service {
             self.lease_status(cx, id, with_keys).await?;
         self.authorize(cx, Need::LocalRead, ACTION, |it| {
             let is_allowed = keys.iter().all(|key| it.may(Access::Read, Subject::Key(key)));
-            is_allowed.then_some(()).ok_or_else(|| foreign_lease(it, Access::Read))
+            is_allowed.ok_or_else(|| foreign_lease(it, Access::Read))
         })?;
         let lease = lease.map(|lease| {
             let remaining = lease.expires_at.saturating_sub(self.node.log_time(now)) / 1_000_000;

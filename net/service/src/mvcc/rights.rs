@@ -87,7 +87,7 @@ pub(super) fn foreign_lease(caller: &Caller, access: Access) -> Error {
 /// Using leases takes this access to at least one key.
 pub(super) fn must_use_leases(caller: &Caller, access: Access) -> Result<(), Error> {
     let is_allowed = caller.grants.iter().any(|grant| grant.allows_some_key(access));
-    is_allowed.then_some(()).ok_or_else(|| caller.forbidden(access, "any key"))
+    is_allowed.ok_or_else(|| caller.forbidden(access, "any key"))
 }
 
 #[cfg(test)]

@@ -76,6 +76,7 @@ mod tests {
     use super::{Duration, Job, Outcome, Semaphore, Unchecked};
     use crate::schema::evaluate::PATTERNS_MAX;
     use serde_json::{Value, json};
+    use std::assert_matches;
 
     /// No check reaches this limit, even on a busy machine.
     const PATIENCE: Duration = Duration::from_secs(600);
@@ -115,7 +116,7 @@ mod tests {
             json!({ "allOf": Value::from_iter((0..=PATTERNS_MAX).map(numbered)) }),
         ] {
             let found = check(bad.clone(), None).await;
-            assert!(matches!(found, Err(Unchecked::Schema(_))), "{bad}: {found:?}");
+            assert_matches!(found, Err(Unchecked::Schema(_)), "{bad}: {found:?}");
         }
     }
 
@@ -141,6 +142,6 @@ mod tests {
         let schema = json!({ "$ref": "#/$defs/0", "$defs": defs });
         assert!(schema.to_string().len() < holdfast_fsm::topics::SCHEMA_MAX);
         let found = check(schema, Some(json!(1))).await;
-        assert!(matches!(found, Ok(Some(_)) | Err(Unchecked::Schema(_))), "{found:?}");
+        assert_matches!(found, Ok(Some(_)) | Err(Unchecked::Schema(_)));
     }
 }

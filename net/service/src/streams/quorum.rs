@@ -113,6 +113,7 @@ mod tests {
     use super::Report::{Down, Healthy, Missing, Unavailable};
     use super::*;
     use serde_json::json;
+    use std::assert_matches;
 
     #[test]
     fn an_unhealthy_replica_that_knows_a_leader_does_not_confirm_a_loss() {
@@ -134,6 +135,6 @@ mod tests {
             verdict([Unavailable, Unavailable, Missing]),
             Verdict::Unknown(vec!["n3".into()])
         );
-        assert!(matches!(verdict([Unavailable, Down, Down]), Verdict::Unknown(_)));
+        assert_matches!(verdict([Unavailable, Down, Down]), Verdict::Unknown(_));
     }
 }

@@ -200,7 +200,8 @@ pub(super) fn user(request: &Request) -> Option<Value> {
     let log = &request.world.ledger.borrow().metadata;
     let record =
         log.records(&format!("access/{}", token_record(token)), 0).find(|it| !it.is_null());
-    Some(record?["user_id"].clone()).filter(|_| has_administrator(log, request.applied))
+    let user = record?["user_id"].clone();
+    has_administrator(log, request.applied).then_some(user)
 }
 
 pub(crate) fn key_right(level: Level, key: &[u8]) -> Right {

@@ -139,7 +139,7 @@ fn write_beside(batch: &Batch) {
 async fn deliver(world: Rc<World>, batch: Batch, response: oneshot::Sender<u64>) {
     let Some(target) = world.machines.iter().find(|it| it.name == batch.to) else { return };
     let is_late = world.is_turbulent() && target.random().is_multiple_of(8);
-    let response = Some(response).filter(|_| !is_late);
+    let response = (!is_late).then_some(response);
     let is_slow = world.is_turbulent() && !world.setup.seed.is_multiple_of(3);
     sleep(target.random() % if is_late || is_slow { 500 * MILLISECOND } else { 5 * MILLISECOND })
         .await;

@@ -38,7 +38,7 @@ async fn checked(request: Request, next: Next) -> Response {
     let is_relayed = uri.query().is_some_and(|query| query.contains("passed=true"));
     let query = (is_relayed && request.method() == Method::GET)
         .then(|| Query::relayed_as(&uri).expect("a query has this path"));
-    let heir = uri.path().strip_prefix("/v1/members/").and_then(|rest| rest.strip_suffix("/lead"));
+    let heir = uri.path().strip_circumfix("/v1/members/", "/lead");
     let (response, states) = match (&query, heir) {
         (Some(query), _) => query.observe(next.run(request)).await,
         (None, Some(heir)) => (elections::requested(heir, next.run(request)).await, Vec::new()),

@@ -217,7 +217,7 @@ pub(super) async fn import(drill: &Drill<'_>, backup: Backup, old: Lost) {
 /// Continues with the state of an image. A second node that restores it too must refuse to start.
 async fn restart(drill: &Drill<'_>, image: &[u8], expected: &[Log; 2], old: Lost) {
     let Drill { world, machine, slot, .. } = *drill;
-    let on_every_node = Some(image).filter(|_| slot.kind == "import" && !slot.one_in("imports", 3));
+    let on_every_node = (slot.kind == "import" && !slot.one_in("imports", 3)).then_some(image);
     if slot.kind == "import" {
         match on_every_node {
             Some(image) => restore_on(drill, machine, image).await,

@@ -175,7 +175,7 @@ pub(super) async fn run(world: &World, damage: Damage, members: &[&Machine]) {
     }
     until(world, "the comparison of the states", async || {
         let is_over = !victim.is_enabled.get() || may_keep_running(world, victim);
-        Ok(is_over.then_some(()).ok_or(format!("the damaged {} serves", victim.name))?)
+        Ok(is_over.ok_or(format!("the damaged {} serves", victim.name))?)
     })
     .await;
     if has_witnesses(world) && !victim.is_enabled.get() {
@@ -223,7 +223,7 @@ async fn diverge(world: &World, victim: &Machine, writer: &Machine) {
         if !truth.is_damaged(victim) {
             call(world, writer, Method::Once).await?;
         }
-        Ok(truth.is_damaged(victim).then_some(()).ok_or("it is not applied")?)
+        Ok(truth.is_damaged(victim).ok_or("it is not applied")?)
     })
     .await;
 }

@@ -332,7 +332,7 @@ async fn change(world: &World, mut call: Slot) {
     let votes = method == Method::Join || before.is_some_and(|it| it.1);
     let is_done =
         || seat(world, machine).map(|it| it.1) == (method != Method::Remove).then_some(votes);
-    until(world, call.kind, async || Ok(is_done().then_some(()).ok_or("it has no effect")?)).await;
+    until(world, call.kind, async || Ok(is_done().ok_or("it has no effect")?)).await;
     machine.is_enabled.set(method != Method::Remove);
     if seat(world, machine) != before {
         world.mark("embedded-members-changed");

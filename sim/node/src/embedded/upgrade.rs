@@ -64,7 +64,7 @@ async fn install(world: &World, machine: &Machine) {
     machine.outdated_until.set(0);
     world.kill(machine);
     until(world, "the start of the new build", async || {
-        Ok(has_started(world, machine).then_some(()).ok_or("it does not run")?)
+        Ok(has_started(world, machine).ok_or("it does not run")?)
     })
     .await;
 }

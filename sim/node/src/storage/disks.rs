@@ -142,8 +142,8 @@ impl Disks {
 fn punch_holes(disk: &MemDisk) -> io::Result<()> {
     for (path, bytes) in disk.files().into_iter().filter(|(path, _)| path.ends_with(".redb")) {
         let file = disk.open(&path, Mode::Write)?;
-        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks_exact(PAGE_BYTES)) {
-            if page == [0; PAGE_BYTES] {
+        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.as_chunks::<PAGE_BYTES>().0) {
+            if *page == [0; PAGE_BYTES] {
                 file.punch_hole(offset, PAGE_BYTES as u64)?;
             }
         }

@@ -141,7 +141,7 @@ impl<'a> Dispute<'a> {
         let is_undecided =
             |machine: &&Machine| self.is_copy(machine) && knows_of_dispute(machine).is_ok();
         let is_stuck = || self.absent.iter().all(is_undecided);
-        let has_ended = || is_decided().or_else(|why| is_stuck().then_some(()).ok_or(why));
+        let has_ended = || is_decided().or_else(|why| is_stuck().ok_or(why));
         self.until(has_ended).await?;
         sleep(COMPARISON).await;
         self.until(has_ended).await?;

@@ -123,7 +123,7 @@ impl Image {
             file.set_len(len / 2).and_then(|()| file.sync()).expect("the disk works");
             let missing = self.point.killed();
             missing.unlink(&path).expect("the disk works");
-            let name = path.strip_prefix(ROOT).unwrap_or(&path).trim_start_matches('/');
+            let name = path.trim_prefix(ROOT).trim_start_matches('/');
             for (how, disk) in [("torn", torn), ("missing", missing)] {
                 let story = format!("{}, with {name} {how}", self.story);
                 damaged.push((name.to_owned(), Self { story, point: disk.point() }));

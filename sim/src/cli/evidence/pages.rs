@@ -64,7 +64,7 @@ impl Page {
     fn lines(&self) -> impl Iterator<Item = (&str, Option<Line<'_>>)> {
         let (mut table, mut titles) = (None, None::<Vec<&str>>);
         self.text.split_inclusive('\n').map(move |line| {
-            let inside = line.trim().strip_prefix('|').and_then(|rest| rest.strip_suffix('|'));
+            let inside = line.trim().strip_circumfix('|', '|');
             let cells: Option<Vec<_>> =
                 inside.map(|inside| inside.split('|').map(str::trim).collect());
             match (table, cells, &titles) {

@@ -97,6 +97,7 @@ fn supervise(child: &mut Child, limit: Limit) -> std::io::Result<(End, Duration)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn process_is_killed_at_its_limit() {
@@ -106,7 +107,7 @@ mod tests {
         assert_eq!(shell("while :; do :; done", Limit::Cpu(3 * TICK)).end, End::OutOfTime);
         assert_eq!(shell("exec sleep 60", Limit::Wall(3 * TICK)).end, End::Hung);
         let done = shell("echo out; echo err >&2; exit 1", Limit::Wall(HANG_TIMEOUT));
-        assert!(matches!(done.end, End::Exited(status) if status.code() == Some(1)));
+        assert_matches!(done.end, End::Exited(status) if status.code() == Some(1));
         assert_eq!((done.stdout.as_str(), done.stderr.as_str()), ("out\n", "err\n"));
     }
 }

@@ -147,7 +147,7 @@ impl Stage {
 
     pub(super) fn expect(&self, what: &str, holds: impl FnOnce(&World) -> bool) -> Verdict {
         let state = || off_plot(format!("it is not true that {what}: {}", self.world.who_stands()));
-        holds(&self.world).then_some(()).ok_or_else(state)
+        holds(&self.world).ok_or_else(state)
     }
 
     /// Runs until a condition is true or this time has passed. Returns the condition.

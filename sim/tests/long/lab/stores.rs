@@ -11,6 +11,7 @@ use holdfast_durable::store::{Disk, Note, OnDisk, RealDisk, Store};
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_sim::lab::{Journaled, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ fn an_import_that_does_not_fit_keeps_the_old_store_and_succeeds_later() {
         let mut target = machine_at(&disk, 10);
         disk.set_budget(Some(disk.used() + room));
         if let Err(fault) = install(&mut source, &mut target) {
-            assert!(matches!(fault, StoreFault::Full { .. }), "{fault}");
+            assert_matches!(fault, StoreFault::Full { .. });
             failures += 1;
         }
         disk.set_budget(None);

@@ -134,7 +134,7 @@ fn content(content: Content, schemas: &mut SchemaGenerator) -> Value {
 /// Returns the parameters of the path, then those of the query and the headers.
 fn parameters(route: &Route, shape: &Shape) -> Vec<Value> {
     let in_path = route.path.split('/').filter_map(|part| {
-        let name = part.strip_prefix('{')?.strip_suffix('}')?;
+        let name = part.strip_circumfix('{', '}')?;
         let name = name.trim_start_matches('*');
         let example = shape.path.iter().find(|(of, _)| *of == name).map(|(_, example)| *example);
         let schema = json!({ "type": "string" });

@@ -66,7 +66,7 @@ impl<'a> Prover<'a> {
     ) -> Proof<'a> {
         let (Gap { keyword, at, .. }, narrow, wide) = (gap, self.narrow, self.wide);
         let own = narrow.get(a, keyword);
-        let stricter_unless = |holds: bool| holds.then_some(()).ok_or(gap);
+        let stricter_unless = |holds: bool| holds.ok_or(gap);
         let holds = match keyword {
             "type" => return stricter_unless(types & !named_types(at) == 0),
             "enum" | "const" => return self.listed(narrow.values(a).ok_or(gap)?, types, gap),
@@ -101,7 +101,7 @@ impl<'a> Prover<'a> {
             }
             _ => self.are_same(a, b, &[keyword]),
         };
-        holds.then_some(()).ok_or(Gap { reason: Reason::Changed, ..gap })
+        holds.ok_or(Gap { reason: Reason::Changed, ..gap })
     }
 
     fn are_same(&mut self, a: &'a Value, b: &'a Value, keywords: &[&str]) -> bool {
@@ -197,9 +197,8 @@ impl<'a> Prover<'a> {
         let mut prove = |own| self.part(Key::Name(name), own, schema, gap);
         match certain.split_first() {
             // The value satisfies all of them, so one proof is enough.
-            Some((first, others)) => prove(first).or_else(|failure| {
-                others.iter().any(|own| prove(own).is_ok()).then_some(()).ok_or(failure)
-            }),
+            Some((first, others)) => prove(first)
+                .or_else(|failure| others.iter().any(|own| prove(own).is_ok()).ok_or(failure)),
             None => {
                 possible.push(narrow.schema(a, "additionalProperties"));
                 possible.into_iter().try_for_each(prove)

@@ -93,7 +93,7 @@ fn check_name(name: &str) -> Result<(), Error> {
         )
     };
     let is_good = name.len() <= NAME_MAX && rules::topic_name(name).is_ok();
-    is_good.then_some(()).ok_or_else(|| Error::invalid(why()))
+    is_good.ok_or_else(|| Error::invalid(why()))
 }
 
 /// A change under construction.
@@ -168,7 +168,7 @@ impl<'a> Edit<'a> {
             let why =
                 || format!("there is another remote {name}; `holdfast remote set` changes it");
             let is_same = held.as_ref() == Ok(&new.credential) && old.note == new.note;
-            return is_same.then_some(()).ok_or_else(|| conflict("remote_exists", why()));
+            return is_same.ok_or_else(|| conflict("remote_exists", why()));
         }
         if self.registry.remotes.len() >= REMOTES_MAX {
             return Err(conflict(

@@ -83,9 +83,7 @@ fn progress<T: Serialize, W: Serialize>(response: Routed<Progress<T, W>>) -> Res
 
 /// Fails unless the command is done.
 fn done(response: &Value) -> Result<(), Error> {
-    (response["done"] != false)
-        .then_some(())
-        .ok_or_else(|| Error::unavailable(response.to_string()))
+    (response["done"] != false).ok_or_else(|| Error::unavailable(response.to_string()))
 }
 
 impl Command {
