@@ -53,14 +53,14 @@ impl Checks {
     pub(crate) fn install(writer: &Connection) -> Result<Self> {
         let innocuous = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
         for (name, count) in LOCAL_FUNCTIONS {
-            let fail = move |_: &mut Context<'_>| Err::<Value, _>(differs(name));
+            let fail = move |_: &Context<'_>| Err::<Value, _>(differs(name));
             writer.create_scalar_function(name, count, innocuous, fail)?;
         }
         let deterministic = innocuous | FunctionFlags::SQLITE_DETERMINISTIC;
         for (name, count, time_at) in DATE_FUNCTIONS {
             // Only another connection still has SQLite's own function.
             let plain = Connection::open_in_memory()?;
-            let call = move |call: &mut Context<'_>| date(&plain, name, time_at, call);
+            let call = move |call: &Context<'_>| date(&plain, name, time_at, call);
             writer.create_scalar_function(name, count, deterministic, call)?;
         }
         let has_largest_rowid = Arc::new(AtomicBool::new(false));
@@ -74,9 +74,12 @@ impl Checks {
         Ok(Self { has_largest_rowid })
     }
 
-    /// Replaces the result of a statement that has written the largest rowid, after which SQLite picks rowids at random.
-    pub(crate) fn judge(&self, result: Result<Rows>) -> Result<Rows> {
-        let has_largest_rowid = self.has_largest_rowid.swap(false, Ordering::Relaxed);
+    /// Runs a statement, and rejects it if it writes the largest rowid, after which SQLite picks rowids at random.
+    pub(crate) fn judge(&self, run: impl FnOnce() -> Result<Rows>) -> Result<Rows> {
+        // The hook also sees an import, which only this member has run.
+        self.has_largest_rowid.store(false, Ordering::Relaxed);
+        let result = run();
+        let has_largest_rowid = self.has_largest_rowid.load(Ordering::Relaxed);
         match result {
             Err(error) if crate::statement::is_local(&error) => Err(error),
             _ if has_largest_rowid => {

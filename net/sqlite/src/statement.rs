@@ -3,7 +3,7 @@
 use crate::alter;
 use crate::determinism::{Checks, LOCAL_TABLES};
 use rusqlite::fallible_iterator::FallibleIterator;
-use rusqlite::types::{Assign, ValueRef};
+use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Batch, Connection, ErrorCode, Row, ToSql, ffi, params_from_iter};
 use serde::{Deserialize, Serialize};
 
@@ -57,16 +57,15 @@ impl From<ValueRef<'_>> for Value {
 }
 
 impl ToSql for Value {
-    fn to_sql(&self, target: Assign<'_>) -> rusqlite::Result<()> {
-        let value = match self {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        Ok(ToSqlOutput::Borrowed(match self {
             Self::Null => ValueRef::Null,
             Self::Integer(number) => ValueRef::Integer(*number),
             Self::Real(number) => ValueRef::Real(*number),
             Self::Text(text) => ValueRef::Text(text.as_bytes()),
             Self::RawText(bytes) => ValueRef::Text(bytes),
             Self::Blob(bytes) => ValueRef::Blob(bytes),
-        };
-        value.to_sql(target)
+        }))
     }
 }
 
@@ -133,10 +132,10 @@ impl Statement {
     ) -> rusqlite::Result<Rows> {
         writer.prepare_cached("SAVEPOINT command")?.execute([])?;
         let run = || self.run(writer);
-        let result = if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
+        let run = || if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
         let result = match checks {
-            Some(checks) => checks.judge(result),
-            None => result,
+            Some(checks) => checks.judge(run),
+            None => run(),
         };
         if self.starts_with(&SCHEMA_VERBS) {
             // An outdated statement in the cache fails with another message than on a member that has restarted.

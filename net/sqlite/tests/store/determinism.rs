@@ -1,6 +1,7 @@
 //! SQL whose result could differ between members.
 
 use crate::Member;
+use holdfast::Store;
 use holdfast::store::Result;
 use holdfast_sqlite::Value;
 
@@ -69,5 +70,18 @@ fn an_entry_of_the_earlier_version_has_its_earlier_effect() -> Result<()> {
     member.execute_at(0, sql)??;
     member.execute(sql)?.expect_err("the cluster has migrated");
     assert_eq!(member.query("SELECT count(*) FROM t")?, [[Value::Integer(1)]]);
+    Ok(())
+}
+
+#[test]
+fn the_largest_rowid_of_an_earlier_entry_does_not_reject_a_later_statement() -> Result<()> {
+    let mut member = Member::inheriting("CREATE TABLE t (a); CREATE TABLE other (a)")?;
+    member.execute_at(0, "INSERT INTO t (rowid) VALUES (9223372036854775807)")??;
+    let mut importer = Member::new()?;
+    importer.execute("CREATE TABLE replaced (a)")??;
+    importer.store.import(&mut &member.export()?[..])?;
+    for member in [&mut member, &mut importer] {
+        member.execute("INSERT INTO other VALUES (1)")??;
+    }
     Ok(())
 }
