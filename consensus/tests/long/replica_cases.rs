@@ -10,8 +10,8 @@ use holdfast_consensus::types::{Index, MemberId};
 #[test]
 fn full_disk_rejects_writes_and_loses_nothing() {
     let mut world = cluster(3);
-    for node in 0..3 {
-        world.members[node].log.set_full(true);
+    for member in &mut world.members {
+        member.log.set_full(true);
     }
     let leader = world.leader().expect("a leader");
     write(&mut world, leader, 60);

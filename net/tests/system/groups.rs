@@ -9,7 +9,6 @@ use holdfast_net::http::Server;
 use holdfast_net::node::Running;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::channel;
@@ -54,10 +53,10 @@ fn groups_have_independent_leaders_logs_and_lifetimes() {
     let root = tempfile::tempdir().expect("a directory");
     run(async {
         let nodes = start(root.path()).await.expect("three nodes");
-        assert_matches!(open(&nodes[0].node, 0).await, Err(GroupError::Zero));
+        assert!(matches!(open(&nodes[0].node, 0).await, Err(GroupError::Zero)));
         let (ones, twos) = tokio::join!(open_all(&nodes, 1), open_all(&nodes, 2));
         let (ones, twos) = (ones.expect("group 1"), twos.expect("group 2"));
-        assert_matches!(open(&nodes[0].node, 1).await, Err(GroupError::Open(1)));
+        assert!(matches!(open(&nodes[0].node, 1).await, Err(GroupError::Open(1))));
         assert_eq!(add(&ones[0], 40).await.expect("n1 adds"), 40);
         assert_eq!(add(&twos[1], 7).await.expect("n2 adds"), 7);
         assert_eq!(add(&ones[2], 2).await.expect("n3 adds"), 42);
@@ -133,12 +132,15 @@ fn a_stalled_group_does_not_block_others() {
             assert_eq!(add(&ones[0], 1).await.expect("group 1 goes on"), total);
         }
         let barrier = nodes[0].node.barrier(PATIENCE).await;
-        assert_matches!(barrier, Outcome::Ready { .. }, "group 0 goes on: {barrier:?}");
+        assert!(matches!(barrier, Outcome::Ready { .. }), "group 0 goes on: {barrier:?}");
         assert!(!stuck.is_finished(), "{:?}", stuck.await);
         release.send(()).expect("the thread waits");
         holder.join().expect("it ends");
         let outcome = stuck.await.expect("no panic");
-        assert_matches!(&outcome, Outcome::Committed { result, .. } if result == "2");
+        assert!(
+            matches!(&outcome, Outcome::Committed { result, .. } if result == "2"),
+            "{outcome:?}"
+        );
         stop(nodes).await.expect("an orderly end");
     });
 }
@@ -173,10 +175,10 @@ fn add_until_killed(root: &std::ffi::OsStr) {
         let nodes = start(Path::new(root)).await.expect("three nodes");
         let (ones, twos) = tokio::join!(open_all(&nodes, 1), open_all(&nodes, 2));
         let (ones, twos) = (ones.expect("group 1"), twos.expect("group 2"));
-        for turn in 0.. {
+        for node in (0..3).cycle() {
             // On a busy machine the leader may change, which leaves the outcome unknown.
-            if let Ok(one) = add(&ones[turn % 3], 1).await
-                && let Ok(two) = add(&twos[turn % 3], 2).await
+            if let Ok(one) = add(&ones[node], 1).await
+                && let Ok(two) = add(&twos[node], 2).await
             {
                 println!("\nacknowledged {one} {two}");
             }

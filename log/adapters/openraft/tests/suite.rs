@@ -1,5 +1,4 @@
 //! Runs openraft's storage suite on real files, plus tests of restarts and power failures.
-#![expect(clippy::unwrap_used, reason = "tests may panic on unexpected errors")]
 
 mod machine;
 

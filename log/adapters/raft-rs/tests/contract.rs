@@ -1,5 +1,4 @@
 //! The contract of raft-rs's `Storage`, a power cut after every step, and raft-rs itself on it.
-#![expect(clippy::unwrap_used, reason = "tests may panic on unexpected errors")]
 
 use holdfast_consensus::MemberId;
 use holdfast_log::mem_disk::LoseAll;

@@ -2,7 +2,6 @@
 
 use crate::cluster::{Cluster, Command, INITIAL, List, TIMEOUT, accepted, finish, retry};
 use holdfast_host::{GroupError, MembershipRequest, Unfulfilled};
-use std::assert_matches;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_joins_after_compaction_gets_a_snapshot() {
@@ -19,7 +18,11 @@ async fn a_learner_that_joins_after_compaction_gets_a_snapshot() {
         accepted(async || cluster.host("n1").execute(&command, TIMEOUT).await).await;
         expected.push(value);
         let first = INITIAL.map(|name| cluster.host(name).status().replica.clone().unwrap().first);
-        first.iter().all(|first| first.0 > 1).ok_or(format!("logs start at {first:?}"))
+        first
+            .iter()
+            .all(|first| first.0 > 1)
+            .then_some(())
+            .ok_or(format!("logs start at {first:?}"))
     })
     .await;
 
@@ -47,7 +50,7 @@ async fn leadership_moves_to_each_member_in_turn() {
     }
     assert_eq!(cluster.list("n2").await, [1, 2, 3]);
     let unknown = cluster.host("n3").transfer("n9", TIMEOUT).await;
-    assert_matches!(unknown, Err(Unfulfilled::NoMember { .. }));
+    assert!(matches!(unknown, Err(Unfulfilled::NoMember { .. })), "{unknown:?}");
     cluster.stop_all().await;
 }
 
@@ -74,7 +77,7 @@ async fn a_second_group_has_its_own_state_and_follows_a_join() {
     let mut cluster = Cluster::of_three().await;
     let [a, b, c] = INITIAL.map(|name| cluster.host(name).open_app::<List>(7));
     let (first, ..) = finish("the group", async { tokio::try_join!(a, b, c) }).await.unwrap();
-    assert_matches!(cluster.host("n1").open_app::<List>(7).await, Err(GroupError::Open(7)));
+    assert!(matches!(cluster.host("n1").open_app::<List>(7).await, Err(GroupError::Open(7))));
     cluster.push("n1", 1).await;
     accepted(async || first.execute(&Command::Push(70), TIMEOUT).await).await;
 
