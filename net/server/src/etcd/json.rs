@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use data_encoding::{BASE64, BASE64_NOPAD, BASE64URL_NOPAD};
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 /// The names of an enum's values, in numeric order. It is empty for other types.
 pub(super) type Names = &'static [&'static str];
@@ -33,12 +33,32 @@ pub(super) fn write_field<T: Json + Default + PartialEq>(
     }
 }
 
+/// Lua's JSON library keeps 14 digits of a number, so a float from this size on may be another lease id or revision than
+/// the client meant.
+const ROUNDED_FROM: f64 = 1e14;
+
+/// Reads a number or a string. It may have a fraction or an exponent, as long as it is whole and cannot have been rounded.
+fn integer<T: TryFrom<i128>>(value: &Value) -> Result<T, String> {
+    let exact = value.as_number().and_then(Number::as_i128);
+    let exact = exact.or_else(|| value.as_str()?.parse().ok());
+    let float = || value.as_f64().or_else(|| value.as_str()?.parse::<Number>().ok()?.as_f64());
+    let number = match exact.ok_or_else(float) {
+        Ok(exact) => Some(exact),
+        Err(Some(float)) if float.abs() >= ROUNDED_FROM => {
+            return Err("a float of 15 digits or more may have been rounded; \
+                        send a 64-bit integer as a string of digits"
+                .to_owned());
+        }
+        Err(float) => float.filter(|it| it.fract() == 0.0).map(|it| it as i128),
+    };
+    number.and_then(|it| it.try_into().ok()).ok_or_else(|| "expected a 64-bit integer".to_owned())
+}
+
 macro_rules! integers {
-    ($($type:ty: $from_number:ident),*) => {$(
+    ($($type:ty),*) => {$(
         impl Json for $type {
             fn read(value: Value, _: Names) -> Result<Self, String> {
-                let number = value.$from_number().or_else(|| value.as_str()?.parse().ok());
-                number.ok_or_else(|| "expected a 64-bit integer".to_owned())
+                integer(&value)
             }
 
             fn write(&self, _: Names, out: &mut String) {
@@ -48,13 +68,14 @@ macro_rules! integers {
     )*};
 }
 
-integers!(i64: as_i64, u64: as_u64);
+integers!(i64, u64);
 
 /// An enum.
 impl Json for i32 {
     fn read(value: Value, names: Names) -> Result<Self, String> {
-        let found =
-            (0..).zip(names).find(|(number, name): &(Self, _)| value == *number || value == **name);
+        let found = (0..)
+            .zip(names)
+            .find(|(number, name): &(Self, _)| value == f64::from(*number) || value == **name);
         found
             .map(|(number, _)| number)
             .ok_or_else(|| format!("expected one of {}", names.join(", ")))
