@@ -212,7 +212,6 @@ fn the_gateway_follows_the_json_mapping_of_protobuf() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(1, &[]);
     let post = |path: &str, body: Value| http(dev.http, "POST", path, body.to_string().as_bytes());
-    assert_eq!(parsed(http(dev.http, "GET", "/version", b"{}"))["etcdserver"], "3.5.24");
     let stream = |request, body| {
         let messages = lines(dev.http, request, body).filter(|line| line.starts_with('{'));
         let mut messages = messages.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
@@ -240,5 +239,69 @@ fn the_gateway_follows_the_json_mapping_of_protobuf() {
     let (status, body) = post("/v3/lease/revoke", json!({ "ID": 7 }));
     assert_eq!((status, serde_json::from_str(&body).ok()), (404, Some(error)));
     dev.stop();
-    assert_eq!(watch()["error"]["grpc_code"], 14);
+    let failure = watch();
+    assert_eq!([&failure["error"]["code"], &failure["error"]["grpc_code"]], [14, 14]);
+}
+
+#[test]
+fn the_gateway_accepts_whole_floats_that_cannot_have_been_rounded() {
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let post = |path: &str, body: String| http(dev.http, "POST", path, body.as_bytes());
+    let grant = |id: &str| post("/v3/lease/grant", format!(r#"{{"TTL":60.0,"ID":{id}}}"#));
+    for (given, id) in [
+        ("60.0", "60"),
+        ("6.1e1", "61"),
+        ("620E-1", "62"),
+        (r#""63.0""#, "63"),
+        (r#""6.4e+1""#, "64"),
+        ("-65.0", "-65"),
+        ("99999999999999.0", "99999999999999"),
+        ("9223372036854775807", "9223372036854775807"),
+    ] {
+        let lease = parsed(grant(given));
+        assert_eq!([&lease["ID"], &lease["TTL"]], [id, "60"], "{given}");
+    }
+    for given in ["60.5", r#""60.5""#, r#""NaN""#, r#""""#, "9223372036854775808", "true"] {
+        assert_eq!(grant(given).0, 400, "{given}");
+    }
+    for given in ["1e14", "-1e14", "100000000000000.0", "7.5878621e+18", r#""7.5878621e+18""#] {
+        let (status, body) = grant(given);
+        assert!(status == 400 && body.contains("may have been rounded"), "{given}: {body}");
+    }
+    let range = |order| post("/v3/kv/range", format!(r#"{{"key":"YQ==","sort_order":{order}}}"#));
+    assert_eq!(["2.0", "1.5", "3.0", r#""2""#].map(|order| range(order).0), [200, 400, 400, 400]);
+}
+
+#[test]
+fn clients_of_later_versions_find_version_3_6_and_what_it_lacks() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(1, &[]);
+        let client = Grpc::connect(dev.http).await.with("client-api-version", "3.7");
+        let versions =
+            json!({ "etcdserver": "3.6.18", "etcdcluster": "3.6.0", "storage": "3.6.0" });
+        assert_eq!(parsed(http(dev.http, "GET", "/version", b"{}")), versions);
+        let status = client.ok("Maintenance/Status", Pb::default()).await;
+        assert_eq!(status.text(status::VERSION), "3.6.18");
+        assert_eq!(status.text(status::STORAGE_VERSION), "3.6.0");
+        // After any other code, the Kubernetes API server would fail its list instead of reading pages.
+        let error = client.error("KV/RangeStream", everything()).await;
+        assert!(error.starts_with("12 ") && error.contains("use `Range`"), "{error}");
+        assert!(client.error("KV/Unknown", everything()).await.starts_with("12 "));
+    });
+}
+
+#[test]
+fn status_reports_the_quota_of_the_metrics() {
+    Testbed::run(async {
+        let (_dir, dev) = Dev::temporary(1, &[]);
+        let client = Grpc::connect(dev.http).await;
+        client.put("a", "").await;
+        let quota = client.ok("Maintenance/Status", Pb::default()).await.int(status::QUOTA);
+        assert!(quota > 0);
+        let metric = format!("\netcd_server_quota_backend_bytes {quota}\n");
+        assert!(http(dev.http, "GET", "/metrics", b"").1.contains(&metric), "{metric}");
+        let status = parsed(http(dev.http, "POST", "/v3/maintenance/status", b"{}"));
+        assert_eq!(status["dbSizeQuota"], quota.to_string());
+    });
 }

@@ -20,8 +20,8 @@ fields! {
     txn { 1 COMPARE, 2 SUCCESS, 3 FAILURE; 2 SUCCEEDED, 3 RESPONSES }
     compare { 1 RESULT, 2 TARGET, 3 KEY, 4 VERSION, 7 VALUE }
     op { 1 RANGE, 2 PUT, 3 DELETE, 4 TXN }
-    watch { 1 CREATE; 3 CREATED, 4 CANCELED, 5 COMPACT_REVISION, 6 CANCEL_REASON, 7 FRAGMENT, 11 EVENTS }
-    create { 1 KEY, 3 START_REVISION, 6 PREV_KV, 8 FRAGMENT }
+    watch { 1 CREATE, 2 CANCEL; 3 CREATED, 4 CANCELED, 5 COMPACT_REVISION, 6 CANCEL_REASON, 7 FRAGMENT, 11 EVENTS }
+    create { 1 KEY, 3 START_REVISION, 6 PREV_KV, 7 WATCH_ID, 8 FRAGMENT }
     event { 1 TYPE, 2 KV, 3 PREV_KV }
     lease { ; 2 ID, 3 TTL }
     leases { ; 2 LEASES }
@@ -32,7 +32,7 @@ fields! {
     leader { ; 2 KV }
     members { ; 2 MEMBERS }
     member { 1 ID, 4 CLIENT_URLS }
-    status { ; 4 LEADER }
+    status { ; 2 VERSION, 4 LEADER, 11 STORAGE_VERSION, 12 QUOTA }
     snapshot { ; 2 REMAINING_BYTES, 3 BLOB }
     health { ; 1 STATUS }
     auth { 2 PASSWORD; 2 TOKEN }

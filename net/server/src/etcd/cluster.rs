@@ -13,16 +13,19 @@ use holdfast_service::mvcc::ReplicaSummary;
 use holdfast_service::{Need, RENEWAL_CONTACT_TIMEOUT};
 use serde_json::json;
 
-/// Clients select features by it. Kubernetes requests progress notifications from 3.5.13 on, and kubeadm requires 3.5.24.
-const VERSION: &str = "3.5.24";
-const CLUSTER_VERSION: &str = "3.5.0";
+/// Clients select features by it. With `RejectOldCluster`, the Go client of 3.7 requires 3.6. Kubernetes requests progress
+/// notifications from 3.5.13 on, and kubeadm requires 3.5.24. Version 3.7 would promise `RangeStream`.
+const VERSION: &str = "3.6.18";
+/// The version of the cluster and of its storage.
+const MINOR_VERSION: &str = "3.6.0";
 const LIST_ALARMS: i32 = 0;
 const ACTIVATE_ALARM: i32 = 1;
 const NO_SPACE: (i32, &str) = (1, "NOSPACE");
 const CORRUPT: (i32, &str) = (2, "CORRUPT");
 
 pub(super) fn version() -> Response {
-    let body = json!({ "etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION });
+    let body =
+        json!({ "etcdserver": VERSION, "etcdcluster": MINOR_VERSION, "storage": MINOR_VERSION });
     Format::Json.respond(body.to_string().into())
 }
 
@@ -43,6 +46,9 @@ pub(super) async fn status(mut call: Call) -> Result<Response> {
         errors: replica.problem.into_iter().chain(alarms).collect(),
         db_size_in_use: replica.store_bytes_in_use,
         is_learner: replica.is_learner,
+        storage_version: MINOR_VERSION.to_owned(),
+        db_size_quota: replica.quota_bytes,
+        downgrade_info: Some(()),
     })
 }
 

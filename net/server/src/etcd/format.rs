@@ -129,7 +129,9 @@ impl Format {
             return Frame::trailers(trailers(why));
         }
         let http = why.code.http();
+        // The gateway of etcd 3.6 has only `code`, and that of 3.5 has only the others.
         let codes = json!({
+            "code": why.code as u16,
             "grpc_code": why.code as u16,
             "http_code": http.as_u16(),
             "http_status": http.canonical_reason(),

@@ -86,7 +86,8 @@ messages! {
     StatusResponse {
         1 header: Header, 2 version: String, 3 db_size "dbSize": u64, 4 leader: u64, 5 raft_index "raftIndex": u64,
         6 raft_term "raftTerm": u64, 7 raft_applied_index "raftAppliedIndex": u64, 8 errors: [String],
-        9 db_size_in_use "dbSizeInUse": u64, 10 is_learner "isLearner": bool,
+        9 db_size_in_use "dbSizeInUse": u64, 10 is_learner "isLearner": bool, 11 storage_version "storageVersion": String,
+        12 db_size_quota "dbSizeQuota": u64, 13 downgrade_info "downgradeInfo": Empty,
     }
     SnapshotResponse { 1 header: Header, 2 remaining_bytes: u64, 3 blob: Bytes }
     HealthRequest { 1 service: String }

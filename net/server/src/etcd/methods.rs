@@ -80,6 +80,7 @@ methods! {
 /// The start of a gRPC method, the start of its gateway path, and what to do instead. The first match applies.
 #[rustfmt::skip]
 const REPLACED: &[(&str, &str, &str)] = &[
+    ("KV/RangeStream", "kv/rangestream", "use `Range`, with a limit if the range is large"),
     ("Cluster/MemberAdd", "cluster/member/add", "use `holdfast cluster join`"),
     ("Cluster/MemberRemove", "cluster/member/remove", "use `holdfast cluster leave` or `holdfast cluster forget`"),
     ("Cluster/MemberUpdate", "cluster/member/update", "restart `holdfast serve` with the new address"),

@@ -20,6 +20,8 @@ pub struct ReplicaSummary {
     pub applied: u64,
     pub store_bytes: u64,
     pub store_bytes_in_use: u64,
+    /// The quota for live data, or zero if it is not known yet.
+    pub quota_bytes: u64,
     pub is_learner: bool,
     /// Why it is not healthy.
     pub problem: Option<String>,
@@ -66,7 +68,8 @@ impl Service {
         let replica = published.replica.as_ref();
         let replica = replica.ok_or_else(|| Error::not_ready("the replica is not running"))?;
         let length = view.file_bytes().map_err(|e| Error::not_ready(e.to_string()))?;
-        let (file, state) = view.disk_usage().map_or((length, length), |it| (it.file, it.state));
+        let usage = view.disk_usage();
+        let (file, state) = usage.as_ref().map_or((length, length), |it| (it.file, it.state));
         let alarms = self.node.alarms();
         let has = |kind| alarms.iter().any(|alarm| alarm.kind == kind);
         Ok(ReplicaSummary {
@@ -77,6 +80,7 @@ impl Service {
             // The newest changes are not in the file yet.
             store_bytes: file.max(state),
             store_bytes_in_use: state,
+            quota_bytes: usage.map_or(0, |it| it.quota),
             is_learner: replica.membership.learners.contains(&replica.member),
             problem: published.not_ready().or_else(|| published.disk_full()),
         })
