@@ -10,7 +10,7 @@
 //! - A key is listed under a lease exactly if its current record names that lease.
 //!
 //! An entry that writes a key twice records its net change. A change wakes only the streams that
-//! watch keys around it. An index of versions by key would make old reads faster, but each write
+//! watch its key. An index of versions by key would make old reads faster, but each write
 //! would then change a second random page.
 
 pub mod describe;
@@ -20,6 +20,7 @@ mod gaps;
 pub(crate) mod layout;
 mod leases;
 pub(crate) mod query;
+mod range_index;
 pub(crate) mod recorder;
 pub(crate) mod resume;
 mod selection;
@@ -33,6 +34,7 @@ pub use holdfast_command::mvcc::*;
 pub use layout::{Head, Lease};
 pub use leases::LeaseStatus;
 pub use query::{Queried, Room, operations};
+pub use range_index::RangeIndex;
 pub use watchers::{Notification, WATCHERS_MAX, WatchRejection, WatchRequest, Watchers};
 
 pub(crate) use evaluate::{Write, evaluate};

@@ -28,6 +28,7 @@ mod etcd;
 mod etcd_access;
 mod etcd_limits;
 mod etcd_operators;
+mod etcd_watchers;
 mod full_history;
 mod health;
 mod history;

@@ -80,7 +80,7 @@ fn progress_never_moves_future_watcher_back() {
     let mut replica = Replica::new();
     let mut watchers = watch(&replica, KeyRange::single("other"), Some(4));
     watchers.request_progress(&replica.head());
-    assert!(watchers.keys().is_some_and(|it| it.contains(b"a")), "any write must wake the stream");
+    assert!(watchers.owes_progress(), "any write must wake the stream");
     replica.commit(&put("a", "x", 0));
     watchers.tick(&replica.head());
     assert_eq!(sent(&replica, &mut watchers), [""; 0]);
@@ -115,6 +115,42 @@ fn matching_many_watchers_with_many_events_is_split_into_steps() {
     let page = replica.store.view().key_events(2..=u64::MAX, usize::MAX).unwrap().value.unwrap();
     assert_eq!((watchers.deliver(&page), watchers.wanted(&replica.head())), (None, Some(2)));
     assert_eq!((watchers.deliver(&page), watchers.wanted(&replica.head())), (None, None));
+}
+
+#[test]
+fn a_page_moves_all_watchers_that_it_misses_in_one_step() {
+    let mut replica = Replica::new();
+    let mut watchers = Watchers::default();
+    for key in (0..10_000).map(|n| n.to_string()).chain(["hit".to_owned()]) {
+        watchers.create(WatchRequest::of(KeyRange::single(key)), &replica.head());
+    }
+    replica.commit(&put("first", "x", 0));
+    sent(&replica, &mut watchers);
+    for _ in 0..200 {
+        replica.commit(&put("5000-missed", "x", 0));
+    }
+    replica.commit(&put("hit", "x", 0));
+    let page = replica.store.view().key_events(3..=u64::MAX, usize::MAX).unwrap().value.unwrap();
+    assert_eq!(watchers.deliver(&page).as_ref().map(describe).as_deref(), Some("203: -x"));
+    assert_eq!(watchers.wanted(&replica.head()), None);
+}
+
+#[test]
+fn watchers_at_the_shared_position_are_compacted_and_a_late_one_joins_them() {
+    let mut replica = Replica::new();
+    let mut watchers = watch(&replica, KeyRange::single("a"), None);
+    replica.commit(&put("b", "x", 0));
+    assert_eq!(sent(&replica, &mut watchers), [""; 0]);
+    let late = WatchRequest { start: Some(2), ..WatchRequest::of(KeyRange::single("b")) };
+    watchers.create(late, &replica.head());
+    replica.commit(&put("a", "y", 0));
+    watchers.request_progress(&replica.head());
+    assert_eq!(sent(&replica, &mut watchers)[1..], ["2: -x", "3: -y", "progress 3"]);
+    for command in [put("a", "z", 0), put("c", "z", 0), Compact(5), Trim(COMPACTED)] {
+        replica.commit(&command);
+    }
+    assert_eq!(sent(&replica, &mut watchers), ["compacted 5"; 2]);
+    assert_eq!(watchers.bytes(), 0);
 }
 
 #[test]

@@ -17,14 +17,15 @@ use holdfast_env as env;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::command::{self, Envelope, kind};
 use holdfast_fsm::expire::Expire;
-use holdfast_fsm::mvcc::{Event, EventPage, Head, KeyRange, Rejection};
+use holdfast_fsm::mvcc::{Event, EventPage, Head, Rejection};
 use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
 use holdfast_host::internal::State;
 use pages::Pages;
-use sleepers::{Sleeper, Sleepers};
+pub use sleepers::Sleeper;
+use sleepers::Sleepers;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -231,10 +232,9 @@ impl History {
         self.subscribe(|channels| channels.head.subscribe())
     }
 
-    /// Registers a subscriber of [`History::follow_revisions`] that has seen `revision`. It must then check for a newer
-    /// head, because only later ones wake it.
-    pub fn sleep(&self, keys: Option<KeyRange>, revision: u64) -> Arc<Sleeper> {
-        self.sleepers.add(keys, revision)
+    /// Lets a subscriber of [`History::follow_revisions`] wait for changes of its own keys.
+    pub fn sleeper(&self) -> Sleeper {
+        self.sleepers.add()
     }
 
     fn subscribe<T>(self: &Arc<Self>, subscribe: impl FnOnce(&Channels) -> T) -> T {
@@ -245,23 +245,44 @@ impl History {
         }))
     }
 
-    /// Publishes while the node runs and has subscribers.
+    /// Publishes while the node runs and has subscribers. A slow read for the sleepers does not delay that.
     async fn poll(self: Arc<Self>) {
-        // The revision at which the sleepers were last examined.
-        let mut examined = None;
-        loop {
-            env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
-            let (readable, head) = (self.readable(), self.head());
-            if !self.publish(readable, head) {
-                return self.sleepers.advance(None, u64::MAX);
+        let (published, revisions) = watch::channel(0);
+        let publish = async {
+            loop {
+                env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
+                let (readable, head) = (self.readable(), self.head());
+                if !self.publish(readable, head) {
+                    return;
+                }
+                if let Some(Head { revision, .. }) = head {
+                    published.send_if_modified(|old| std::mem::replace(old, revision) != revision);
+                }
             }
-            let Some(Head { revision, .. }) = head else { continue };
-            let before = examined.replace(revision).unwrap_or(revision.saturating_sub(1));
-            if revision != before && !self.sleepers.is_empty() {
-                // Without the page, each stream is woken and reads it itself.
-                let page = env::timeout(POLL_EVERY, self.events(before + 1)).await;
-                let page = page.ok().and_then(|read| read.ok()?.ok());
-                self.sleepers.advance(page.as_deref(), revision);
+        };
+        tokio::select! {
+            biased;
+            () = publish => {}
+            () = self.wake_sleepers(revisions) => {}
+        }
+        self.sleepers.wake_all();
+    }
+
+    /// Reads each published revision once for all sleepers.
+    async fn wake_sleepers(&self, mut revisions: watch::Receiver<u64>) {
+        let mut is_first = true;
+        while revisions.changed().await.is_ok() {
+            let head = *revisions.borrow_and_update();
+            if std::mem::take(&mut is_first) {
+                // The revisions since the last subscriber left may be many.
+                self.sleepers.restart(head);
+            }
+            while let Some(from) = self.sleepers.wanted(head) {
+                match self.events(from).await {
+                    Ok(Ok(page)) if page.through >= from => self.sleepers.examine(&page, head),
+                    // Each stream repeats the read, and reports a failure to its client.
+                    _ => self.sleepers.restart(head),
+                }
             }
         }
     }

@@ -12,7 +12,7 @@ use holdfast_env::{timeout_at, yield_now};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::Access;
 use holdfast_node::error::{Error, Kind};
-use holdfast_node::node::History;
+use holdfast_node::node::{History, Sleeper};
 use holdfast_node::store::{open_view, scanning};
 use std::sync::Arc;
 use std::time::Instant;
@@ -59,6 +59,8 @@ struct Session {
     history: Arc<History>,
     cx: Context,
     watchers: Watchers,
+    /// Has the keys of all watchers whose creation was reported.
+    sleeper: Sleeper,
     /// The newest head that this stream has seen.
     head: Head,
     /// The translation with which the watchers got their positions.
@@ -89,6 +91,7 @@ impl Session {
             skips: service.revision_skips()?,
             published: history.follow_revisions(),
             head: service.history(&cx)?,
+            sleeper: history.sleeper(),
             history,
             cx,
             watchers: Watchers::with_gaps(service.history_gaps()?),
@@ -98,6 +101,24 @@ impl Session {
     }
 
     async fn next(
+        &mut self,
+        commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
+    ) -> Result<Notification, Failure> {
+        let notification = self.produce(commands).await?;
+        // A stream sends all its notifications before it sleeps, so the sleeper knows every watcher by then.
+        match notification {
+            Notification::Created { id, .. }
+            | Notification::Canceled { id, .. }
+            | Notification::Compacted { id, .. }
+            | Notification::Revoked { id, .. } => self.sleeper.set(id, self.watchers.keys(id)),
+            Notification::Rejected { .. }
+            | Notification::Events { .. }
+            | Notification::Progress { .. } => {}
+        }
+        Ok(notification)
+    }
+
+    async fn produce(
         &mut self,
         commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
     ) -> Result<Notification, Failure> {
@@ -138,19 +159,28 @@ impl Session {
         &mut self,
         commands: &mut Fuse<impl Stream<Item = WatchCommand> + Unpin>,
     ) -> Result<Option<WatchCommand>, Error> {
-        let sleeper = self.history.sleep(self.watchers.keys(), self.head.revision);
+        let revision = self.head.revision;
+        let sleep = if self.watchers.owes_progress() { None } else { self.sleeper.sleep(revision) };
+        // Checked once the stream is asleep, because a stopping node wakes its sleepers only once.
         let stopping = |_| Error::not_ready("this node is stopping; resume at another node");
-        if self.published.has_changed().map_err(stopping)? {
-            return Ok(None);
-        }
+        self.published.has_changed().map_err(stopping)?;
+        let woken = async {
+            let Some(sleep) = &sleep else { return self.published.changed().await };
+            sleep.woken().await;
+            Ok(())
+        };
         let command = tokio::select! {
             biased;
             Some(command) = commands.next() => Some(command),
-            _ = timeout_at(self.next_tick, sleeper.woken()) => None,
+            woken = timeout_at(self.next_tick, woken) => {
+                woken.unwrap_or(Ok(())).map_err(stopping)?;
+                None
+            }
         };
-        let through = sleeper.through();
-        self.watchers.skip(self.head.revision + 1, through);
-        self.head.revision = through;
+        if let Some(sleep) = sleep {
+            self.head.revision = sleep.end();
+            self.watchers.skip(revision + 1, self.head.revision);
+        }
         Ok(command)
     }
 

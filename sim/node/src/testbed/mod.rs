@@ -96,6 +96,12 @@ impl Testbed {
         self.0.network.borrow_mut().set_cut((MACHINE, MACHINE), is_cut);
     }
 
+    /// How often any task has been polled so far.
+    #[must_use]
+    pub fn polls(&self) -> u64 {
+        self.0.executor.polls()
+    }
+
     /// Covers the time of every poll and every byte on the network so far.
     #[must_use]
     pub fn trace_hash(&self) -> u64 {
