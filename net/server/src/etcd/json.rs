@@ -38,6 +38,7 @@ pub(super) fn write_field<T: Json + Default + PartialEq>(
 const ROUNDED_FROM: f64 = 1e14;
 
 /// Reads a number or a string. It may have a fraction or an exponent, as long as it is whole and cannot have been rounded.
+#[expect(clippy::cast_possible_truncation, reason = "the float is whole and small")]
 fn integer<T: TryFrom<i128>>(value: &Value) -> Result<T, String> {
     let exact = value.as_number().and_then(Number::as_i128);
     let exact = exact.or_else(|| value.as_str()?.parse().ok());
