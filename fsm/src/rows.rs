@@ -12,7 +12,7 @@ use crate::reader::{Flow, Reader, decode};
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
 use crate::storage::overlay::{Gaps, Layer, Order, Row};
-use crate::versions::{Family, Touched};
+use crate::versions::Touched;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
 use std::borrow::Cow;
@@ -96,9 +96,7 @@ impl<'txn> Rows<'txn> {
     fn count_change(&mut self, table: TableId, key: &[u8]) {
         let counts = matches!(table, TableId::Kv | TableId::Topics) && !is_ttl_row(key);
         self.changes += u64::from(counts);
-        if let Some((family, name)) = Family::of(table, key) {
-            self.touched.add(family, name);
-        }
+        self.touched.on_record(table, key);
     }
 
     /// Updates the flags for TTL rows and reserved keys, given the full key of a changed record.

@@ -2,7 +2,7 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `overlay`, `cache`, `reader`, `file_access` | changes in memory, and reads on top of the file |
+//! | `overlay`, `cache`, `reader`, `file_access`, `scanned` | changes in memory, and reads on top of the file |
 //! | `flush`, `pace` | checkpoints, and how far writes may run ahead of them |
 //! | `file`, `records`, `notes`, `backend`, `panic_guard` | redb and its file |
 //! | `budget`, `space`, `ballast`, `compaction` | dividing, holding and returning disk space |
@@ -24,6 +24,7 @@ pub(crate) mod pace;
 pub(crate) mod panic_guard;
 pub(crate) mod reader;
 mod records;
+pub(crate) mod scanned;
 pub(crate) mod space;
 pub(crate) mod summary;
 

@@ -5,10 +5,12 @@
 //! the record reflects every write that this replica has acknowledged, and every write that a read
 //! barrier has waited for. The store itself shows a change slightly earlier.
 
+use crate::catalog_changes::{self, CatalogChange, RecentChanges};
 use crate::digest::record_hash;
 use crate::records::{TOPICS_PREFIX, TableId};
 use crate::rules::KV_LIFETIMES;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A group of records that are read together, and the name that identifies one of them.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -30,7 +32,7 @@ const BUCKETS: usize = 1024;
 
 impl Family {
     /// Returns the family and the name of a record, given its full key.
-    pub(crate) fn of(table: TableId, full: &[u8]) -> Option<(Self, &[u8])> {
+    fn of(table: TableId, full: &[u8]) -> Option<(Self, &[u8])> {
         let name = full.get(1..)?;
         let is_internal =
             || name.starts_with(KV_LIFETIMES) || name.starts_with(TOPICS_PREFIX.as_bytes());
@@ -48,10 +50,19 @@ impl Family {
 #[derive(Debug, Default)]
 pub(crate) struct Touched {
     counters: Vec<Counter>,
+    catalog: Vec<CatalogChange>,
     everything: bool,
 }
 
 impl Touched {
+    /// Records that the record with this full key was written or removed.
+    pub(crate) fn on_record(&mut self, table: TableId, full: &[u8]) {
+        if let Some((family, name)) = Family::of(table, full) {
+            self.add(family, name);
+        }
+        catalog_changes::note(&mut self.catalog, table, full);
+    }
+
     /// Records a change of this name.
     pub(crate) fn add(&mut self, family: Family, name: &[u8]) {
         self.counters.push(Counter::of(family, name));
@@ -87,17 +98,28 @@ pub(crate) struct Versions {
     global: AtomicU64,
     families: [AtomicU64; FAMILIES],
     names: Box<[[AtomicU64; FAMILIES]]>,
+    catalog: Mutex<RecentChanges>,
 }
 
 impl Default for Versions {
     fn default() -> Self {
         let names = std::iter::repeat_with(Default::default).take(BUCKETS).collect();
-        Self { global: AtomicU64::new(0), families: Default::default(), names }
+        Self {
+            global: AtomicU64::new(0),
+            families: Default::default(),
+            names,
+            catalog: Mutex::default(),
+        }
     }
 }
 
 impl Versions {
+    pub(crate) fn catalog(&self) -> MutexGuard<'_, RecentChanges> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn increment_all(&self) {
+        self.catalog().forget();
         self.global.fetch_add(1, Ordering::Release);
     }
 
@@ -105,6 +127,9 @@ impl Versions {
         for Counter { family, bucket } in touched.counters {
             self.names[bucket][family as usize].fetch_add(1, Ordering::Release);
             self.families[family as usize].fetch_add(1, Ordering::Release);
+        }
+        if !touched.catalog.is_empty() {
+            self.catalog().extend(touched.catalog);
         }
         if touched.everything {
             self.increment_all();

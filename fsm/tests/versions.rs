@@ -9,7 +9,7 @@ use holdfast_consensus::Body;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::records::TOPICS_PREFIX;
 use holdfast_fsm::topics::{AddSchema, AlterTopic, TopicChange, TopicCommand};
-use holdfast_fsm::view::{Cache, Family};
+use holdfast_fsm::view::{Cache, CatalogChange, Family};
 use holdfast_fsm::{Command, ReadError, View};
 use std::assert_matches;
 use std::cell::Cell;
@@ -56,6 +56,35 @@ fn counters_increase_only_for_changed_names() {
             assert_eq!(view.version(family) > before, is_expected, "entry {index}, {family:?}");
         }
     }
+}
+
+#[test]
+fn catalog_changes_are_listed_until_the_store_is_replaced() {
+    use CatalogChange::{Assignments, Topic};
+    let mut machine = fresh();
+    let view = machine.view();
+    let (start, unknown) = view.catalog_changes(None);
+    assert_eq!(unknown, None);
+    let placed = (0..3).map(|partition| assign(part("a", 1, partition), 1));
+    for command in [create("a"), put("a", "1")].into_iter().chain(placed).chain([delete("a", None)])
+    {
+        apply_one(&mut machine, None, &command);
+    }
+    let topic = || Topic("a".to_owned());
+    let rows = |partitions| Assignments("a".to_owned(), partitions);
+    let (end, changes) = view.catalog_changes(Some(start));
+    assert_eq!(
+        changes,
+        Some(vec![topic(), rows(0..1), rows(1..2), rows(2..3), topic(), rows(0..3)])
+    );
+    assert_eq!(view.catalog_changes(Some(end)), (end, Some(Vec::new())));
+
+    let mut follower = fresh();
+    let (before, _) = follower.view().catalog_changes(None);
+    let (meta, chunks) = snapshot(&mut machine);
+    let restored = restore(&mut follower, &meta, &chunks);
+    follower.adopt(restored).expect("it is installed");
+    assert_eq!(follower.view().catalog_changes(Some(before)).1, None);
 }
 
 #[test]

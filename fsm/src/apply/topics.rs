@@ -70,7 +70,7 @@ fn alter(
     }
     let version = context.entry.id.index.0;
     if topic.partitions > before.0.partitions {
-        // This lets the controller notice new partitions without scanning every topic.
+        // This lets a leader that runs 0.1.6 notice new partitions without scanning every topic.
         context.rows.put(&grown_key(), &row(&(), version))?;
     }
     context.rows.put(&records::key(TableId::Topics, c.name.as_bytes()), &topic)?;

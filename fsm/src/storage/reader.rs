@@ -6,7 +6,7 @@ use super::backend::Gate;
 use super::cache::RowCache;
 use super::overlay::{Layer, NOTES, Order, Row, merged};
 use super::panic_guard::Contained;
-use super::{Density, ROW_BYTES, file_access, notes};
+use super::{Density, ROW_BYTES, file_access, notes, scanned};
 use crate::digest::record_hash;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
@@ -191,6 +191,7 @@ impl<M> State<M> {
             };
             let mut is_replaced = false;
             while let Some(change) = changes.next_if(is_due) {
+                scanned::count_row();
                 is_replaced = record.is_some_and(|(key, _)| key == change.key());
                 match change.value() {
                     Some(value) if visit(change.key(), value)? == Flow::Stop => {
@@ -201,6 +202,7 @@ impl<M> State<M> {
                 }
             }
             let Some((key, value)) = record else { return Ok(removals) };
+            scanned::count_row();
             if !is_replaced && visit(key, value)? == Flow::Stop {
                 return Ok(removals);
             }

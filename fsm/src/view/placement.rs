@@ -1,12 +1,48 @@
 //! Reads of partition placements and links.
 
-use super::{At, LIST_MAX, ReadError, View, list};
+use super::{At, CatalogChange, CatalogMark, LIST_MAX, ReadError, View, list};
 use crate::reader::Flow;
 use crate::records::{
     self, Assignment, Link, Owner, Stamp, TableId, assignment_key, assignments_of, link_key,
 };
+use std::ops::Range;
 
 impl View {
+    /// Returns the current mark, and the changes of topics, links and assignments after the mark `since`. Without the
+    /// changes, the caller must read all records again. That happens if it has no mark, if there were thousands of
+    /// changes, or if the store was reopened or replaced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn catalog_changes(
+        &self,
+        since: Option<CatalogMark>,
+    ) -> (CatalogMark, Option<Vec<CatalogChange>>) {
+        let recent = self.slot.versions.catalog();
+        (recent.end(), since.and_then(|mark| recent.since(mark)))
+    }
+
+    /// Calls `visit` with the assignment of each of these partitions that has one, in order.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    #[doc(hidden)]
+    pub fn each_assignment(
+        &self,
+        topic: &str,
+        partitions: Range<u32>,
+        mut visit: impl FnMut(Assignment),
+    ) -> Result<(), ReadError> {
+        let from = assignment_key(topic, partitions.start);
+        let end = assignment_key(topic, partitions.end);
+        let read = self.read(|reader, _| {
+            reader.scan_range((&from, &end), |_, value| {
+                visit(crate::reader::decode(value)?);
+                Ok(Flow::Continue)
+            })
+        });
+        read.map(drop)
+    }
+
     /// Returns the assignment of a partition.
     ///
     /// # Errors
