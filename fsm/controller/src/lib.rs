@@ -32,6 +32,7 @@
 pub mod alarms;
 pub mod auto_membership;
 pub mod budgets;
+mod catalog;
 pub mod command_line;
 mod duty;
 pub mod expiry;

@@ -17,7 +17,7 @@
 
 use crate::duty::answer;
 use crate::move_gate::{TakeCensus, census_pause};
-use crate::ownership::{Ownership, eligible};
+use crate::ownership::{Ownership, any_changed, eligible};
 use crate::records::{Codec, PartitionGoals, Rules, brokers};
 use crate::repair::Plan;
 use crate::{Action, Context, Duty, Event, Notice, Observation, Proposal, Reply, Step};
@@ -25,7 +25,8 @@ use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner};
-use holdfast_fsm::{Answer, Command, ReadError};
+use holdfast_fsm::view::{CatalogChange, CatalogMark};
+use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,8 +71,17 @@ struct Checked {
 #[derive(Debug, Default)]
 struct Memory {
     silent_since: BTreeMap<Owner, Micros>,
-    /// The inputs of the last pass, if it found nothing to do.
-    settled: Option<Inputs>,
+    settled: Option<Settled>,
+}
+
+/// The last pass, if it found nothing to do.
+#[derive(Debug)]
+struct Settled {
+    inputs: Inputs,
+    /// No change of the assignments before this mark calls for a new pass.
+    mark: CatalogMark,
+    /// No goal waits for a partition to leave its owner. A drained node stays in the goals as long as it is a member.
+    are_goals_met: bool,
 }
 
 /// A change to any of these calls for a new pass.
@@ -81,7 +91,6 @@ struct Inputs {
     members: Membership,
     live: Vec<Owner>,
     dead_brokers: BTreeSet<String>,
-    placement_changes: u64,
     holds_moves: bool,
 }
 
@@ -155,7 +164,7 @@ impl Moves {
         let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));
         let mut memory = std::mem::take(&mut self.memory);
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
-        let placement_changes = cx.view.placement_changes();
+        let (mark, changes) = cx.view.catalog_changes(memory.settled.as_ref().map(|it| it.mark));
         let Some((stored, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Action::Idle) };
         let voters = voters_to_rebalance(&goals, cx)?;
         let holds_moves = goals.holds_moves(cx.view)?;
@@ -169,14 +178,22 @@ impl Moves {
         }
         let (members, live) = (observed.membership.clone(), observed.live_owners());
         let dead_brokers = brokers::dead(cx.view)?;
-        let inputs = Inputs { goals, members, live, dead_brokers, placement_changes, holds_moves };
+        let inputs = Inputs { goals, members, live, dead_brokers, holds_moves };
         let mut wishes = inputs.goals.clone();
         wishes.retain(&inputs.members);
         let has_returned = inputs.live.iter().any(|owner| wishes.is_lost(owner));
         // A response ends a silence, even if no pass runs now.
         memory.silent_since.retain(|owner, _| !inputs.live.contains(owner));
         let rests = observed.now < self.rests_until && !has_returned;
-        if rests || memory.settled.as_ref() == Some(&inputs) {
+        memory.settled = match memory.settled.take().zip(changes) {
+            Some((last, changes))
+                if last.inputs == inputs && last.survives(&changes, &wishes, cx.view)? =>
+            {
+                Some(Settled { mark, ..last })
+            }
+            _ => None,
+        };
+        if rests || memory.settled.is_some() {
             self.memory = memory;
             return idle;
         }
@@ -217,8 +234,31 @@ impl Moves {
         if goals != inputs.goals {
             commands.insert(0, store_goals(stored, &goals));
         }
-        self.memory = Memory { settled: is_settled.then_some(inputs), ..memory };
+        let are_goals_met =
+            !wishes.rebalance && !ownership.held.keys().any(|it| must_leave(it, &wishes));
+        let settled = is_settled.then_some(Settled { inputs, mark, are_goals_met });
+        self.memory = Memory { settled, ..memory };
         Ok(Action::Propose(commands.into_iter().map(Proposal::Command).collect()))
+    }
+}
+
+fn must_leave(owner: &Owner, goals: &PartitionGoals) -> bool {
+    goals.drains(&owner.node) || goals.is_lost(owner)
+}
+
+impl Settled {
+    /// True if a pass would still find nothing to do after these changes.
+    fn survives(
+        &self,
+        changes: &[CatalogChange],
+        goals: &PartitionGoals,
+        view: &View,
+    ) -> Result<bool, ReadError> {
+        if !self.are_goals_met {
+            return Ok(changes.iter().all(|change| matches!(change, CatalogChange::Topic(_))));
+        }
+        let matters = |row: &Assignment| row.target.is_some() || must_leave(&row.owner, goals);
+        Ok(!any_changed(view, changes, matters)?)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::records::{PartitionGoals, Rules, brokers};
 use crate::separation;
 use holdfast_consensus::Membership;
 use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::view::CatalogChange;
 use holdfast_fsm::{ReadError, View};
 use holdfast_partitions::moves::{Holding, Move, Placed, drain, rebalance};
 use holdfast_partitions::separation::Separation;
@@ -43,6 +44,21 @@ pub(crate) fn eligible(
 ) -> Vec<Owner> {
     let is_eligible = |owner: &&Owner| !goals.drains(&owner.node) && !dead.contains(&owner.node);
     live.iter().filter(is_eligible).cloned().collect()
+}
+
+/// True if one of the changed assignments exists and `matters`.
+pub(crate) fn any_changed(
+    view: &View,
+    changes: &[CatalogChange],
+    matters: impl Fn(&Assignment) -> bool,
+) -> Result<bool, ReadError> {
+    let mut found = false;
+    for change in changes {
+        if let CatalogChange::Assignments(topic, partitions) = change {
+            view.each_assignment(topic, partitions.clone(), |row| found |= matters(&row))?;
+        }
+    }
+    Ok(found)
 }
 
 impl Ownership {

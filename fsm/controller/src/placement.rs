@@ -11,20 +11,22 @@
 //! after the parent's assignment has committed. Otherwise two successive leaders could put both
 //! partitions on one node.
 
+use crate::catalog::Catalog;
 use crate::duty::answer;
 use crate::moves::partition_ref;
 use crate::ownership::eligible;
 use crate::records::{PartitionGoals, Rules, brokers};
 use crate::separation::{self, Parents};
 use crate::{Action, Context, Duty, Event, Notice, Proposal, Step};
-use holdfast_consensus::{Index, Membership, Micros, Term};
+use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
-use holdfast_fsm::records::{Counts, Owner, TableId, Topic};
+use holdfast_fsm::records::{Owner, TableId};
+use holdfast_fsm::view::CatalogMark;
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::separation::Separation;
 use holdfast_partitions::spread::{self, Planned, Unowned};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 /// The longest time between two passes.
@@ -41,6 +43,7 @@ const PAGE: usize = 1000;
 /// dead gets a partition. The exception is a revived partition, which goes to the voter that has its records.
 #[derive(Debug, Default)]
 pub struct Placement {
+    catalog: Catalog,
     /// The inputs and time of the last pass that found nothing to do.
     settled: Option<(Inputs, Micros)>,
     /// The term and live voters, and when either last changed.
@@ -51,9 +54,9 @@ pub struct Placement {
 #[derive(Debug, PartialEq, Eq)]
 struct Inputs {
     term: Term,
-    counts: Counts,
-    /// The last entry that added partitions to a topic, which changes no row count.
-    grown: Index,
+    catalog: CatalogMark,
+    /// The goals, the rules and the dead brokers are reserved keys.
+    reserved_changes: u64,
     live: Vec<Owner>,
     members: usize,
 }
@@ -77,7 +80,8 @@ impl Duty for Placement {
             if count > 0 {
                 cx.notices.push(Notice::Info(format!("gave {count} partitions an owner")));
             }
-            return idle;
+            // More partitions probably wait after a full pass.
+            return if count >= PER_PASS { Ok(Action::Wait(0)) } else { idle };
         }
         if !(observed.is_leader && observed.is_ready) {
             *self = Self::default();
@@ -86,23 +90,23 @@ impl Duty for Placement {
         let (term, live, now) = (observed.term, observed.live_owners(), observed.now);
         self.voters.take_if(|(then, voters, _)| (*then, &*voters) != (term, &live));
         let (.., changed) = self.voters.get_or_insert_with(|| (term, live.clone(), now));
-        let counts = cx.view.held()?.counts;
-        if counts.of(TableId::Topics) == 0 {
+        if cx.view.held()?.counts.of(TableId::Topics) == 0 {
             return Ok(Action::Idle);
         }
         if now < *changed + GRACE && observed.expects_voter(&live) {
             return idle;
         }
         let members = observed.membership.names.len();
-        let inputs = Inputs { term, counts, grown: cx.view.grown()?, live, members };
+        let reserved_changes = cx.view.reserved_changes();
+        let catalog = self.catalog.update(cx.view)?;
+        let inputs = Inputs { term, catalog, reserved_changes, live, members };
         if self.settled.as_ref().is_some_and(|(last, at)| *last == inputs && now < at + PASS_EVERY)
         {
             return idle;
         }
-        let (unowned, owned) = read_topics(cx.view)?;
-        let planned = pass(&inputs.live, &unowned, &owned, cx)?;
+        let planned = pass(&inputs.live, &self.catalog, cx)?;
         if planned.is_empty() {
-            let renames = renames(&inputs.live, &owned, cx)?;
+            let renames = renames(&inputs.live, &self.catalog.owned(), cx)?;
             if !renames.is_empty() {
                 return Ok(Action::Propose(renames));
             }
@@ -142,23 +146,22 @@ fn renames(
 
 fn pass(
     live: &[Owner],
-    unowned: &[Unowned],
-    owned: &BTreeMap<Owner, u64>,
+    catalog: &Catalog,
     cx: &mut Context<'_>,
 ) -> Result<Vec<Planned>, ReadError> {
+    let unowned = catalog.unowned();
     if unowned.is_empty() {
         return Ok(Vec::new());
     }
-    // Read after the topics, so that a topic that was created with its link is never seen without it.
-    let parents = separation::parents(cx.view, &Rules::read(cx.view)?)?;
-    let separation = read_locations(cx.view, &parents, unowned)?;
+    let parents = catalog.parents(&Rules::read(cx.view)?);
     let Some((_, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Vec::new()) };
     goals.retain(&cx.observed.membership);
     let dead = brokers::dead(cx.view)?;
-    let mut due = parents_first(unowned, &parents);
+    let mut due = parents_first(&unowned, &parents);
     let eligible = eligible(live, &goals, &dead);
     let mut planned = take_revived(&mut due, &goals, live, &cx.observed.membership);
-    planned.extend(spread::plan(&due, &eligible, owned, PER_PASS, &separation));
+    let separation = read_locations(cx.view, &parents, &due)?;
+    planned.extend(spread::plan(&due, &eligible, &catalog.owned(), PER_PASS, &separation));
     if eligible.is_empty() {
         let why = match (live.is_empty(), dead.is_empty()) {
             (true, _) => "no voter is available",
@@ -210,21 +213,26 @@ fn parents_first(unowned: &[Unowned], parents: &Parents) -> Vec<Unowned> {
     due
 }
 
-/// Returns the constraints for `unowned`, with the locations of the topics that are linked to them.
+/// Returns the constraints for the first [`PER_PASS`] partitions of `due`, with the locations of the partitions that are
+/// linked to them.
 fn read_locations(
     view: &View,
     parents: &Parents,
-    unowned: &[Unowned],
+    due: &[Unowned],
 ) -> Result<Separation, ReadError> {
-    let waiting: BTreeSet<_> = unowned.iter().map(|it| &it.topic).collect();
-    let pairs = parents.iter().flat_map(|(child, parent)| [(child, parent), (parent, child)]);
-    let linked = pairs.filter_map(|(topic, other)| waiting.contains(topic).then_some(other));
+    let partitions = due.iter().flat_map(|it| it.partitions.iter().map(|p| (&it.topic, *p)));
+    let mut spans = BTreeMap::new();
+    for (topic, partition) in partitions.take(PER_PASS) {
+        spans.entry(topic).or_insert(partition..partition).end = partition + 1;
+    }
     let mut separation = separation::between(parents);
-    for topic in linked.collect::<BTreeSet<_>>() {
-        let mut rows = view.assignments(topic, None, PAGE)?.value;
-        while let Some(last) = rows.last().map(|row| row.partition) {
-            rows.iter().for_each(|row| separation::locate(&mut separation, row));
-            rows = view.assignments(topic, Some(last), PAGE)?.value;
+    for (topic, other) in
+        parents.iter().flat_map(|(child, parent)| [(child, parent), (parent, child)])
+    {
+        if let Some(span) = spans.get(topic) {
+            view.each_assignment(other, span.clone(), |row| {
+                separation::locate(&mut separation, &row)
+            })?;
         }
     }
     Ok(separation)
@@ -244,51 +252,4 @@ fn proposals(planned: Vec<Planned>, cx: &Context<'_>) -> Result<Vec<Proposal>, R
         }
     };
     Ok(planned.into_iter().map(proposal).collect())
-}
-
-/// Returns the partitions without an owner, and the number of partitions of each owner.
-fn read_topics(view: &View) -> Result<(Vec<Unowned>, BTreeMap<Owner, u64>), ReadError> {
-    let (mut unowned, mut owned) = (Vec::new(), BTreeMap::new());
-    let mut after: Option<String> = None;
-    loop {
-        let topics = view.topics(after.as_deref(), PAGE)?.value;
-        for topic in &topics {
-            let partitions = read_topic(view, topic, &mut owned)?;
-            if !partitions.is_empty() {
-                let (name, incarnation) = (topic.stamp.name.clone(), topic.stamp.incarnation);
-                unowned.push(Unowned { topic: name, incarnation, partitions });
-            }
-        }
-        // A short page is not always the last one, because pages also have a byte limit.
-        after = topics.last().map(|topic| topic.stamp.name.clone());
-        if after.is_none() {
-            return Ok((unowned, owned));
-        }
-    }
-}
-
-/// Returns the topic's partitions without an owner, and adds the others to `owned`.
-fn read_topic(
-    view: &View,
-    topic: &Topic,
-    owned: &mut BTreeMap<Owner, u64>,
-) -> Result<Vec<u32>, ReadError> {
-    let (mut missing, mut next) = (Vec::new(), 0_u32);
-    loop {
-        let after = next.checked_sub(1);
-        let rows = view.assignments(&topic.stamp.name, after, PAGE)?.value;
-        let Some(last) = rows.last().map(|row| row.partition) else { break };
-        for row in rows.into_iter().filter(|row| row.topic == topic.stamp) {
-            missing.extend(next..row.partition);
-            next = row.partition + 1;
-            *owned.entry(row.owner).or_default() += 1;
-        }
-        // Rows of another incarnation mean that the topic was recreated during this pass. The next
-        // pass reads it again.
-        if next <= last {
-            return Ok(Vec::new());
-        }
-    }
-    missing.extend(next..topic.partitions);
-    Ok(missing)
 }

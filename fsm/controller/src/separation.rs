@@ -1,7 +1,7 @@
 //! Decides which linked topics are kept on different nodes.
 
 use crate::records::Rules;
-use holdfast_fsm::records::Assignment;
+use holdfast_fsm::records::{Assignment, Link};
 use holdfast_fsm::view::LIST_MAX;
 use holdfast_fsm::{ReadError, View};
 use holdfast_partitions::separation::Separation;
@@ -10,8 +10,30 @@ use std::collections::BTreeMap;
 /// The parent of each child topic that must avoid it.
 pub(crate) type Parents = BTreeMap<String, String>;
 
-/// Reads the links whose topics are kept apart. A topic that was created together with its link
-/// needs no rule, because no cluster had such topics before they were separated.
+/// The topic that feeds a child.
+#[derive(Debug)]
+pub(crate) struct Parent {
+    pub(crate) name: String,
+    /// The child was created together with its link.
+    is_original: bool,
+}
+
+impl Parent {
+    pub(crate) fn of(link: Link) -> Self {
+        Self {
+            name: link.parent.name,
+            is_original: link.stamp.incarnation == link.child.incarnation,
+        }
+    }
+
+    /// True if the child is kept apart from it. A topic that was created together with its link
+    /// needs no rule, because no cluster had such topics before they were separated.
+    pub(crate) const fn is_avoided(&self, rules: &Rules) -> bool {
+        rules.separate_children || self.is_original
+    }
+}
+
+/// Reads the links whose topics are kept apart.
 pub(crate) fn parents(view: &View, rules: &Rules) -> Result<Parents, ReadError> {
     let (mut parents, mut after) = (Parents::new(), None::<String>);
     loop {
@@ -21,8 +43,10 @@ pub(crate) fn parents(view: &View, rules: &Rules) -> Result<Parents, ReadError> 
             return Ok(parents);
         }
         for link in links {
-            if rules.separate_children || link.stamp.incarnation == link.child.incarnation {
-                parents.insert(link.child.name, link.parent.name);
+            let child = link.child.name.clone();
+            let parent = Parent::of(link);
+            if parent.is_avoided(rules) {
+                parents.insert(child, parent.name);
             }
         }
     }

@@ -5,9 +5,11 @@
 //! sees the file or the writer sees the move.
 
 use crate::moves::{complete, moves_changed};
+use crate::ownership::any_changed;
 use crate::{Action, Context, Duty, Event, Proposal, Step};
 use holdfast_consensus::Micros;
 use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::view::CatalogMark;
 use holdfast_fsm::{ReadError, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,9 +45,9 @@ pub enum Response {
 /// owner has reported that the source of this very move is empty.
 #[derive(Debug, Default)]
 pub struct Takeover {
-    /// The count of placement changes at the last scan that found no moves.
-    settled: Option<u64>,
-    /// When that scan started, until its pause is scheduled.
+    /// No partition was moving to this node at this mark.
+    settled: Option<CatalogMark>,
+    /// When a scan that found no moves started, until its pause is scheduled.
     scan_started: Option<Micros>,
     /// The moves whose owners are being asked.
     prepared: Vec<Assignment>,
@@ -86,29 +88,40 @@ impl Takeover {
             // A scan reads all placements, and they change often while many partitions move.
             return Ok(Action::Wait(Self::POLL.max(REST * now.saturating_sub(started))));
         }
-        let changes = Some(cx.view.placement_changes());
-        if !cx.observed.is_ready || self.settled == changes {
+        if !cx.observed.is_ready {
+            return Ok(Action::Idle);
+        }
+        let (mark, changes) = cx.view.catalog_changes(self.settled.take());
+        if let Some(changes) = changes
+            && !any_changed(cx.view, &changes, |row| is_incoming(row, &cx.observed.owner))?
+        {
+            self.settled = Some(mark);
             return Ok(Action::Idle);
         }
         let incoming = incoming(cx.view, &cx.observed.owner)?;
         if incoming.is_empty() {
-            *self = Self { settled: changes, scan_started: Some(now), ..Self::default() };
+            *self = Self { settled: Some(mark), scan_started: Some(now), ..Self::default() };
             return Ok(Action::Wait(0));
         }
         Ok(Action::Request(Request::FindDirectories(incoming)))
     }
 }
 
+fn is_incoming(row: &Assignment, me: &Owner) -> bool {
+    row.target.as_ref().is_some_and(|to| to.owner == *me)
+}
+
 /// Returns up to [`PER_PASS`] partitions that are moving to `me`. It may read many pages, because
 /// the pages also list the partitions that `me` owns.
 fn incoming(view: &View, me: &Owner) -> Result<Vec<Assignment>, ReadError> {
-    let is_incoming = |row: &Assignment| row.target.as_ref().is_some_and(|to| to.owner == *me);
     let (mut incoming, mut after) = (Vec::new(), None::<(String, u32)>);
     loop {
         let from = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
         let rows = view.assignments_of(me, from, PER_PASS)?.value;
         after = rows.last().map(|row| (row.topic.name.clone(), row.partition));
-        incoming.extend(rows.into_iter().filter(is_incoming).take(PER_PASS - incoming.len()));
+        incoming.extend(
+            rows.into_iter().filter(|row| is_incoming(row, me)).take(PER_PASS - incoming.len()),
+        );
         if after.is_none() || incoming.len() == PER_PASS {
             return Ok(incoming);
         }

@@ -12,6 +12,7 @@ use holdfast_controller::repair::Plan;
 use holdfast_controller::{Action, Context, Duty, Event, Notice, Observation, Peer, Proposal};
 use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner, VolumeId};
+use holdfast_fsm::view::LIST_MAX;
 use holdfast_fsm::{Command, CreateTopic, Metastore, StoreOptions, View};
 use holdfast_log::MemDisk;
 
@@ -138,7 +139,7 @@ impl Host {
     }
 
     pub(crate) fn assignments(&self) -> Vec<Assignment> {
-        self.view.placements(None, 1000).expect("read").value
+        self.view.placements(None, LIST_MAX).expect("read").value
     }
 
     /// Returns how many partitions each of the three nodes owns.

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod auto_membership;
+mod catalog;
 mod expiry;
 mod history;
 mod host;
