@@ -88,6 +88,39 @@ fn a_prefix_is_deleted_in_batches_and_a_retry_deletes_nothing_more() {
 }
 
 #[test]
+fn deleting_a_prefix_does_not_scan_its_deleted_keys_for_each_batch() {
+    const KEYS: usize = 5000;
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    fill(dev.http, KEYS);
+    let before = holdfast_fsm::rows_scanned();
+    assert_eq!(dev.json(&["kv", "delete", "--prefix", "app/", "--json"])["deleted"], KEYS);
+    let scanned = holdfast_fsm::rows_scanned() - before;
+    assert!((KEYS as u64..8 * KEYS as u64).contains(&scanned), "{scanned}");
+    dev.stop();
+}
+
+#[test]
+fn keys_that_are_written_between_two_batches_are_deleted_too() {
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let delete = || {
+        let (_, batch) = call(dev.http, "DELETE", "/v1/kv?prefix=app/", &[]);
+        json!([batch["deleted"], batch["more"]])
+    };
+    for (keys, rest) in
+        [(256, vec![json!([128, true]), json!([1, false])]), (130, vec![json!([3, false])])]
+    {
+        fill(dev.http, keys);
+        assert_eq!(delete(), json!([128, true]));
+        fill(dev.http, 1);
+        assert_eq!(Vec::from_iter(rest.iter().map(|_| delete())), rest);
+        assert_eq!(done(&dev.run(&["kv", "get", "--prefix", "app/"])), "");
+    }
+    dev.stop();
+}
+
+#[test]
 fn a_node_without_a_quorum_does_not_report_a_prefix_as_deleted() {
     let _testbed = Testbed::start();
     let (_dir, dev) = Dev::temporary(3, &[]);

@@ -300,7 +300,7 @@ impl Service {
         }
     }
 
-    /// Deletes the first keys of a prefix in one transaction, which never names a reserved key.
+    /// Deletes a batch of keys of a prefix in one transaction, which never names a reserved key.
     ///
     /// Invariant: the keys are listed after a barrier, so a lagging node neither misses a key nor reports the prefix
     /// as empty.
@@ -315,21 +315,19 @@ impl Service {
         }
         self.check_stored_key(prefix.as_bytes())?;
         let audit = self.audit(cx, [format!("delete keys with the prefix {prefix}").into()]);
-        let result = self.delete_first_keys(cx, prefix).await;
+        let result = self.delete_batch(cx, prefix).await;
         audit.finish(&result);
         result
     }
 
-    async fn delete_first_keys(
-        &self,
-        cx: &Context,
-        prefix: String,
-    ) -> Result<PrefixDeleted, Error> {
+    async fn delete_batch(&self, cx: &Context, prefix: String) -> Result<PrefixDeleted, Error> {
         reject_reserved(prefix.as_bytes())?;
         cx.client(Need::Recent)?.must(Access::Write, Subject::Keys(prefix.as_bytes()))?;
         let deadline = cx.deadline(&self.node);
         let view = newest_view(&self.node, cx.timeout_ms()).await.map_err(Error::not_committed)?;
-        let (keys, index) = first_keys(&view, &prefix, PARTS_MAX).await?;
+        let cursor = self.node.take_prefix_cursor(&prefix);
+        let (keys, index) = next_keys(&view, &prefix, cursor, PARTS_MAX).await?;
+        let cursor = keys.last().cloned();
         // The ticket names the prefix, not the keys: a retry gets the first result and deletes nothing.
         let repeated = cx.key.ticket_of("delete prefix", &[prefix.as_bytes()]).map(final_attempt);
         // With a ticket even an empty batch is committed, so that a delayed duplicate has no effect.
@@ -348,7 +346,11 @@ impl Service {
             (deleted.count(), done.at.index.0)
         };
         // The batch is committed. If this read fails, the next request reports the error.
-        let more = !first_keys(&view, &prefix, 1).await.is_ok_and(|(keys, _)| keys.is_empty());
+        let rest = next_keys(&view, &prefix, cursor.clone(), 1).await;
+        let more = !rest.is_ok_and(|(keys, _)| keys.is_empty());
+        if let Some(cursor) = cursor.filter(|_| more) {
+            self.node.store_prefix_cursor(prefix.clone(), cursor);
+        }
         Ok(PrefixDeleted { prefix, deleted, more, index })
     }
 
@@ -405,10 +407,20 @@ pub(super) fn scan(
     Ok(found)
 }
 
-/// The first keys of a prefix outside the reserved range, and the index of the state that was read.
-async fn first_keys(view: &Reader, prefix: &str, limit: usize) -> Result<(Vec<Bytes>, u64), Error> {
+/// Keys of a prefix outside the reserved range, and the index of the state that was read. They are the `limit` keys
+/// after `cursor` if there are as many, and otherwise the first ones.
+async fn next_keys(
+    view: &Reader,
+    prefix: &str,
+    cursor: Option<Bytes>,
+    limit: usize,
+) -> Result<(Vec<Bytes>, u64), Error> {
     let prefix = prefix.to_owned();
-    let read = move |view: &View| scan(view, &[KV_RESERVED], prefix.as_bytes(), None, limit);
+    let read = move |view: &View| {
+        let scan_after = |after| scan(view, &[KV_RESERVED], prefix.as_bytes(), after, limit);
+        let found = scan_after(cursor.as_deref())?;
+        if cursor.is_some() && found.value.len() < limit { scan_after(None) } else { Ok(found) }
+    };
     let found = reading(view, read).await??;
     Ok((found.value.into_iter().map(|(key, _)| key).collect(), found.applied.0))
 }
