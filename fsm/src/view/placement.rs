@@ -5,6 +5,7 @@ use crate::reader::Flow;
 use crate::records::{
     self, Assignment, Link, Owner, Stamp, TableId, assignment_key, assignments_of, link_key,
 };
+use crate::rows::after_prefix;
 use std::ops::Range;
 
 impl View {
@@ -105,13 +106,13 @@ impl View {
     ) -> Result<At<Vec<Assignment>>, ReadError> {
         self.read(|reader, _| {
             let table_start = records::key(TableId::Assignments, &[]);
+            let end = after_prefix(&table_start);
             let from =
                 after.map_or(table_start, |(topic, partition)| assignment_key(topic, partition));
             let is_exclusive = after.is_some();
             let mut found = Vec::new();
-            reader.scan_from(&from, |key, value| {
-                let is_in_table = key.first() == Some(&(TableId::Assignments as u8));
-                if !is_in_table || found.len() >= limit.min(LIST_MAX) {
+            reader.scan_range((&from, &end), |key, value| {
+                if found.len() >= limit.min(LIST_MAX) {
                     return Ok(Flow::Stop);
                 }
                 if is_exclusive && key == from {
@@ -156,9 +157,9 @@ impl View {
     pub fn children(&self, parent: &Stamp) -> Result<At<Vec<Link>>, ReadError> {
         self.read(|reader, _| {
             let mut found = Vec::new();
-            reader.scan_from(&records::key(TableId::Links, &[]), |key, value| {
-                let is_in_table = key.first() == Some(&(TableId::Links as u8));
-                if !is_in_table || found.len() >= LIST_MAX {
+            let table = records::key(TableId::Links, &[]);
+            reader.scan_range((&table, &after_prefix(&table)), |_, value| {
+                if found.len() >= LIST_MAX {
                     return Ok(Flow::Stop);
                 }
                 let link: Link = crate::reader::decode(value)?;

@@ -4,6 +4,7 @@ use holdfast_controller::expiry::Expiry;
 use holdfast_controller::{Action, Duty, EntryTime, Event, LogClock, Proposal};
 use holdfast_fsm::expire::{EXPIRED_MAX, Expire};
 use holdfast_fsm::transaction::{Operation, Transaction};
+use holdfast_fsm::{Command, rows_scanned};
 use std::assert_matches;
 
 fn put_with_ttl(host: &mut Host, key: &str, ttl_ms: u64) {
@@ -32,6 +33,23 @@ fn a_key_is_never_proposed_early_and_is_deleted_within_one_poll() {
     assert!(keys.iter().all(|key| host.get(key).is_none()));
     assert!(host.get("later").is_some());
     assert_eq!(host.proposed.len(), 2);
+}
+
+#[test]
+fn a_poll_does_not_step_over_deleted_keys() {
+    let costs = [10, 1000].map(|keys| {
+        let mut host = Host::new();
+        put_with_ttl(&mut host, "k", 60_000);
+        host.write([Command::KvDelete { key: "k".into() }]);
+        for key in (0..keys).map(|n| format!("app/{n}")) {
+            host.put(key.clone(), "v");
+            host.write([Command::KvDelete { key: key.into() }]);
+        }
+        let before = rows_scanned();
+        host.step(&mut Expiry::default(), Event::Timer);
+        rows_scanned() - before
+    });
+    assert_eq!(costs[0], costs[1]);
 }
 
 #[test]
