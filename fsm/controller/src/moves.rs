@@ -185,14 +185,7 @@ impl Moves {
         // A response ends a silence, even if no pass runs now.
         memory.silent_since.retain(|owner, _| !inputs.live.contains(owner));
         let rests = observed.now < self.rests_until && !has_returned;
-        memory.settled = match memory.settled.take().zip(changes) {
-            Some((last, changes))
-                if last.inputs == inputs && last.survives(&changes, &wishes, cx.view)? =>
-            {
-                Some(Settled { mark, ..last })
-            }
-            _ => None,
-        };
+        memory.follow((mark, changes), &inputs, &wishes, cx.view)?;
         if rests || memory.settled.is_some() {
             self.memory = memory;
             return idle;
@@ -263,6 +256,23 @@ impl Settled {
 }
 
 impl Memory {
+    /// Advances the settled pass to `mark`, or forgets it if a new pass is due.
+    fn follow(
+        &mut self,
+        (mark, changes): (CatalogMark, Option<Vec<CatalogChange>>),
+        inputs: &Inputs,
+        goals: &PartitionGoals,
+        view: &View,
+    ) -> Result<(), ReadError> {
+        if let Some((last, changes)) = self.settled.take().zip(changes)
+            && last.inputs == *inputs
+            && last.survives(&changes, goals, view)?
+        {
+            self.settled = Some(Settled { mark, ..last });
+        }
+        Ok(())
+    }
+
     fn observe_silence(&mut self, ownership: &Ownership, live: &[Owner], observed: &Observation) {
         let owners = ownership.owned.keys().chain(ownership.held.keys());
         let silent = owners.filter(|owner| !live.contains(owner));
