@@ -50,7 +50,7 @@ fn a_dispute_stops_clients_until_the_wrong_member_is_removed() {
             assert_eq!(http(port, "GET", &format!("/v1/kv/account?level={level}"), b"").0, 503);
         }
     }
-    eventually("the streams run", || group(&trio, 1)?["leader"].as_str().map(drop));
+    eventually("the streams run", || group(&trio, 1).filter(|it| it["healthy"] == true));
     let image = dir.path().join("n2.image");
     let export = trio.run_at(1, &["export", "--local", image.to_str().expect("it is text")]);
     assert!(export.status.success(), "{}", stderr(&export));
