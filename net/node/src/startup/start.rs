@@ -127,8 +127,9 @@ async fn run_replica(
     let scanner = walk::start(node, store.view());
     let view = node.view.get_or_init(|| node.reader_of(&store.view()));
     let state = Arc::clone(&node.host.primary.state);
-    let history =
-        || Arc::new(History::new(log.reader(), view.clone(), state, 4 * node.transfer_bytes()));
+    // With the smallest budget, this admits about 120,000 watchers of short keys.
+    let watcher_bytes = 8 * node.transfer_bytes();
+    let history = || Arc::new(History::new(log.reader(), view.clone(), state, watcher_bytes));
     store.on_revision(node.history.get_or_init(history).waker());
     prepare_store(&mut store, 0, node.metrics(), node.host.settings.snapshot_policy)
         .map_err(NodeError::Thread)?;
