@@ -321,22 +321,74 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// A snapshot did not fit on the disk. Returns true if it should be retried at once in the state
-    /// machine's reserve, which requires that it releases at least as much as it takes. Loans
-    /// become rarer while they fail, because another process could take the space during each one.
+    /// machine's reserve.
     pub(super) fn request_loan(&mut self) -> bool {
         let since = self.uncovered_bytes();
         if since < self.retention.negligible_bytes() || self.retention.loan == Loan::Active {
             return false;
         }
         self.retention.failures = self.retention.failures.saturating_add(1);
-        // A full log has no other way to continue, so the snapshot that this one replaces counts too.
-        let replaced = self.newest_snapshot.as_ref().filter(|_| self.must_reuse_segments());
-        let released = since.saturating_add(replaced.map_or(0, |meta| meta.bytes));
-        let is_granted =
-            released >= self.state_bytes() && self.retention.failures.is_power_of_two();
+        let request = LoanRequest {
+            state_bytes: self.state_bytes(),
+            log_bytes: since,
+            replaced_bytes: self.newest_snapshot.as_ref().map_or(0, |meta| meta.bytes),
+            is_log_full: self.must_reuse_segments(),
+            failures: self.retention.failures,
+        };
+        let is_granted = request.is_granted();
         if is_granted {
             self.retention.loan = Loan::Wanted;
         }
         is_granted
+    }
+}
+
+/// A snapshot that has not fitted, and asks for the state machine's reserve.
+struct LoanRequest {
+    state_bytes: u64,
+    /// The log that the snapshot would release.
+    log_bytes: u64,
+    /// The snapshot that it would replace.
+    replaced_bytes: u64,
+    is_log_full: bool,
+    failures: u32,
+}
+
+impl LoanRequest {
+    /// The snapshot must release at least as much as it takes. Loans become rarer while they fail, because another
+    /// process could take the space during each one.
+    fn is_granted(&self) -> bool {
+        // A full log has no other way to continue, so the replaced snapshot counts too.
+        let replaced = if self.is_log_full { self.replaced_bytes } else { 0 };
+        self.log_bytes.saturating_add(replaced) >= self.state_bytes
+            && self.failures.is_power_of_two()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loan_must_release_what_it_takes() {
+        for (log_bytes, is_log_full, failures, expected) in [
+            (1000, false, 1, true),
+            (999, false, 1, false),
+            (100, true, 1, true),
+            (99, true, 1, false),
+            (1000, false, 2, true),
+            (1000, false, 3, false),
+            (100, true, 3, false),
+            (100, true, 4, true),
+        ] {
+            let request = LoanRequest {
+                state_bytes: 1000,
+                log_bytes,
+                replaced_bytes: 900,
+                is_log_full,
+                failures,
+            };
+            assert_eq!(request.is_granted(), expected, "{log_bytes} {is_log_full} {failures}");
+        }
     }
 }
