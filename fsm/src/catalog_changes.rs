@@ -1,7 +1,7 @@
 //! The latest changes of topics, links and assignments, so that a reader can follow them without a scan.
 //!
 //! They exist only in this process. A change is added when its [version counter](crate::versions) increases. A reader
-//! must therefore take its mark before it reads the records, which may already be newer than the mark.
+//! must therefore take its position before it reads the records, which may already be newer than the position.
 
 use crate::records::TableId;
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ pub enum CatalogChange {
 
 /// A position in the sequence of changes.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-pub struct CatalogMark(u64);
+pub struct CatalogPosition(u64);
 
 /// Adds the change of the record with this full key, if it belongs to the catalog.
 pub(crate) fn note(changes: &mut Vec<CatalogChange>, table: TableId, full: &[u8]) {
@@ -49,7 +49,7 @@ pub(crate) fn note(changes: &mut Vec<CatalogChange>, table: TableId, full: &[u8]
 #[derive(Debug, Default)]
 pub(crate) struct RecentChanges {
     kept: VecDeque<CatalogChange>,
-    end: CatalogMark,
+    end: CatalogPosition,
 }
 
 impl RecentChanges {
@@ -69,13 +69,13 @@ impl RecentChanges {
         self.end.0 += 1;
     }
 
-    pub(crate) const fn end(&self) -> CatalogMark {
+    pub(crate) const fn end(&self) -> CatalogPosition {
         self.end
     }
 
-    /// Returns the changes after `mark`, if all of them are still known.
-    pub(crate) fn since(&self, mark: CatalogMark) -> Option<Vec<CatalogChange>> {
-        let missed = usize::try_from(self.end.0.checked_sub(mark.0)?).ok()?;
+    /// Returns the changes after `position`, if all of them are still known.
+    pub(crate) fn since(&self, position: CatalogPosition) -> Option<Vec<CatalogChange>> {
+        let missed = usize::try_from(self.end.0.checked_sub(position.0)?).ok()?;
         let first = self.kept.len().checked_sub(missed)?;
         Some(self.kept.range(first..).cloned().collect())
     }

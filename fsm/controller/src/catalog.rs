@@ -3,13 +3,13 @@
 //! It reads all of them once, and afterwards only the records that the store reports as changed. A new topic therefore
 //! costs the same in a cluster of any size.
 //!
-//! Invariant: after an update, the copy reflects every change before its mark. It may reflect later ones too, and the
-//! next update reads those records again.
+//! Invariant: after an update, the copy reflects every change before its position. It may reflect later ones too,
+//! and the next update reads those records again.
 
 use crate::records::Rules;
 use crate::separation::{Parent, Parents};
 use holdfast_fsm::records::Owner;
-use holdfast_fsm::view::{CatalogChange, CatalogMark};
+use holdfast_fsm::view::{CatalogChange, CatalogPosition};
 use holdfast_fsm::{ReadError, View};
 use holdfast_partitions::spread::Unowned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ const PAGE: usize = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     /// `None` before the first update, and after one that failed.
-    mark: Option<CatalogMark>,
+    position: Option<CatalogPosition>,
     topics: BTreeMap<String, Entry>,
     /// The topics that have a partition without an owner.
     incomplete: BTreeSet<String>,
@@ -42,9 +42,9 @@ struct Entry {
 }
 
 impl Catalog {
-    /// Reads what has changed since the last update, and returns the new mark.
-    pub(crate) fn update(&mut self, view: &View) -> Result<CatalogMark, ReadError> {
-        let (mark, changes) = view.catalog_changes(self.mark.take());
+    /// Reads what has changed since the last update, and returns the new position.
+    pub(crate) fn update(&mut self, view: &View) -> Result<CatalogPosition, ReadError> {
+        let (position, changes) = view.catalog_changes(self.position.take());
         match changes {
             Some(changes) => changes.into_iter().try_for_each(|change| match change {
                 CatalogChange::Topic(name) => self.read_topic(view, &name),
@@ -52,8 +52,8 @@ impl Catalog {
             })?,
             None => self.read_all(view)?,
         }
-        self.mark = Some(mark);
-        Ok(mark)
+        self.position = Some(position);
+        Ok(position)
     }
 
     fn read_all(&mut self, view: &View) -> Result<(), ReadError> {
@@ -111,7 +111,7 @@ impl Catalog {
         let Some(entry) = self.topics.get_mut(name) else { return Ok(()) };
         let loads = &mut self.loads;
         view.each_assignment(name, partitions, |row| {
-            // The topic may have grown or been recreated after the mark.
+            // The topic may have grown or been recreated after the position.
             let is_known = row.topic.incarnation == entry.incarnation;
             let slot = entry.owners.get_mut(row.partition as usize).filter(|_| is_known);
             let Some(slot) = slot else { return };

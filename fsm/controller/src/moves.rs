@@ -25,7 +25,7 @@ use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::command::{AbortMove, CompleteMove, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Assignment, Owner};
-use holdfast_fsm::view::{CatalogChange, CatalogMark};
+use holdfast_fsm::view::{CatalogChange, CatalogPosition};
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,8 +78,8 @@ struct Memory {
 #[derive(Debug)]
 struct Settled {
     inputs: Inputs,
-    /// No change of the assignments before this mark calls for a new pass.
-    mark: CatalogMark,
+    /// No change of the assignments before this position calls for a new pass.
+    position: CatalogPosition,
     /// No goal waits for a partition to leave its owner. A drained node stays in the goals as long as it is a member.
     are_goals_met: bool,
 }
@@ -164,7 +164,8 @@ impl Moves {
         let (observed, idle) = (cx.observed, Ok(Action::Wait(Self::POLL)));
         let mut memory = std::mem::take(&mut self.memory);
         // Read the inputs before the rows, so that a concurrent change triggers another pass.
-        let (mark, changes) = cx.view.catalog_changes(memory.settled.as_ref().map(|it| it.mark));
+        let (position, changes) =
+            cx.view.catalog_changes(memory.settled.as_ref().map(|it| it.position));
         let Some((stored, mut goals)) = PartitionGoals::load(cx)? else { return Ok(Action::Idle) };
         let voters = voters_to_rebalance(&goals, cx)?;
         let holds_moves = goals.holds_moves(cx.view)?;
@@ -185,7 +186,7 @@ impl Moves {
         // A response ends a silence, even if no pass runs now.
         memory.silent_since.retain(|owner, _| !inputs.live.contains(owner));
         let rests = observed.now < self.rests_until && !has_returned;
-        memory.follow((mark, changes), &inputs, &wishes, cx.view)?;
+        memory.follow((position, changes), &inputs, &wishes, cx.view)?;
         if rests || memory.settled.is_some() {
             self.memory = memory;
             return idle;
@@ -229,7 +230,7 @@ impl Moves {
         }
         let are_goals_met =
             !wishes.rebalance && !ownership.held.keys().any(|it| must_leave(it, &wishes));
-        let settled = is_settled.then_some(Settled { inputs, mark, are_goals_met });
+        let settled = is_settled.then_some(Settled { inputs, position, are_goals_met });
         self.memory = Memory { settled, ..memory };
         Ok(Action::Propose(commands.into_iter().map(Proposal::Command).collect()))
     }
@@ -256,10 +257,10 @@ impl Settled {
 }
 
 impl Memory {
-    /// Advances the settled pass to `mark`, or forgets it if a new pass is due.
+    /// Advances the settled pass to `position`, or forgets it if a new pass is due.
     fn follow(
         &mut self,
-        (mark, changes): (CatalogMark, Option<Vec<CatalogChange>>),
+        (position, changes): (CatalogPosition, Option<Vec<CatalogChange>>),
         inputs: &Inputs,
         goals: &PartitionGoals,
         view: &View,
@@ -268,7 +269,7 @@ impl Memory {
             && last.inputs == *inputs
             && last.survives(&changes, goals, view)?
         {
-            self.settled = Some(Settled { mark, ..last });
+            self.settled = Some(Settled { position, ..last });
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ use holdfast_consensus::{Membership, Micros, Term};
 use holdfast_fsm::assign::{AssignToMember, Reassign};
 use holdfast_fsm::command::{AssignPartition, PartitionRef, SetTarget};
 use holdfast_fsm::records::{Owner, TableId};
-use holdfast_fsm::view::CatalogMark;
+use holdfast_fsm::view::CatalogPosition;
 use holdfast_fsm::{Answer, Command, ReadError, View};
 use holdfast_partitions::separation::Separation;
 use holdfast_partitions::spread::{self, Planned, Unowned};
@@ -54,7 +54,7 @@ pub struct Placement {
 #[derive(Debug, PartialEq, Eq)]
 struct Inputs {
     term: Term,
-    catalog: CatalogMark,
+    catalog: CatalogPosition,
     /// The goals, the rules and the dead brokers are reserved keys.
     reserved_changes: u64,
     live: Vec<Owner>,
@@ -213,8 +213,8 @@ fn parents_first(unowned: &[Unowned], parents: &Parents) -> Vec<Unowned> {
     due
 }
 
-/// Returns the constraints for the first [`PER_PASS`] partitions of `due`, with the locations of the partitions that are
-/// linked to them.
+/// Returns the constraints for the first [`PER_PASS`] partitions of `due`, with the locations of the partitions that
+/// are linked to them.
 fn read_locations(
     view: &View,
     parents: &Parents,

@@ -9,7 +9,7 @@ use crate::ownership::any_changed;
 use crate::{Action, Context, Duty, Event, Proposal, Step};
 use holdfast_consensus::Micros;
 use holdfast_fsm::records::{Assignment, Owner};
-use holdfast_fsm::view::CatalogMark;
+use holdfast_fsm::view::CatalogPosition;
 use holdfast_fsm::{ReadError, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +45,8 @@ pub enum Response {
 /// owner has reported that the source of this very move is empty.
 #[derive(Debug, Default)]
 pub struct Takeover {
-    /// No partition was moving to this node at this mark.
-    settled: Option<CatalogMark>,
+    /// No partition was moving to this node at this position.
+    settled: Option<CatalogPosition>,
     /// When a scan that found no moves started, until its pause is scheduled.
     scan_started: Option<Micros>,
     /// The moves whose owners are being asked.
@@ -91,16 +91,16 @@ impl Takeover {
         if !cx.observed.is_ready {
             return Ok(Action::Idle);
         }
-        let (mark, changes) = cx.view.catalog_changes(self.settled.take());
+        let (position, changes) = cx.view.catalog_changes(self.settled.take());
         if let Some(changes) = changes
             && !any_changed(cx.view, &changes, |row| is_incoming(row, &cx.observed.owner))?
         {
-            self.settled = Some(mark);
+            self.settled = Some(position);
             return Ok(Action::Idle);
         }
         let incoming = incoming(cx.view, &cx.observed.owner)?;
         if incoming.is_empty() {
-            *self = Self { settled: Some(mark), scan_started: Some(now), ..Self::default() };
+            *self = Self { settled: Some(position), scan_started: Some(now), ..Self::default() };
             return Ok(Action::Wait(0));
         }
         Ok(Action::Request(Request::FindDirectories(incoming)))

@@ -1,6 +1,6 @@
 //! Reads of partition placements and links.
 
-use super::{At, CatalogChange, CatalogMark, LIST_MAX, ReadError, View, list};
+use super::{At, CatalogChange, CatalogPosition, LIST_MAX, ReadError, View, list};
 use crate::reader::Flow;
 use crate::records::{
     self, Assignment, Link, Owner, Stamp, TableId, assignment_key, assignments_of, link_key,
@@ -9,17 +9,17 @@ use crate::rows::after_prefix;
 use std::ops::Range;
 
 impl View {
-    /// Returns the current mark, and the changes of topics, links and assignments after the mark `since`. Without the
-    /// changes, the caller must read all records again. That happens if it has no mark, if there were thousands of
+    /// Returns the current position, and the changes of topics, links and assignments after `since`. Without the
+    /// changes, the caller must read all records again. That happens if it has no position, if there were thousands of
     /// changes, or if the store was reopened or replaced.
     #[doc(hidden)]
     #[must_use]
     pub fn catalog_changes(
         &self,
-        since: Option<CatalogMark>,
-    ) -> (CatalogMark, Option<Vec<CatalogChange>>) {
+        since: Option<CatalogPosition>,
+    ) -> (CatalogPosition, Option<Vec<CatalogChange>>) {
         let recent = self.slot.versions.catalog();
-        (recent.end(), since.and_then(|mark| recent.since(mark)))
+        (recent.end(), since.and_then(|position| recent.since(position)))
     }
 
     /// Calls `visit` with the assignment of each of these partitions that has one, in order.

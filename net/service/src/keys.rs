@@ -407,8 +407,8 @@ pub(super) fn scan(
     Ok(found)
 }
 
-/// Keys of a prefix outside the reserved range, and the index of the state that was read. They are the `limit` keys
-/// after `cursor` if there are as many, and otherwise the first ones.
+/// Keys of a prefix outside the reserved range, and the index of the state that was read. They follow `cursor` if a
+/// whole page does, and are otherwise the first ones.
 async fn next_keys(
     view: &Reader,
     prefix: &str,
@@ -417,9 +417,18 @@ async fn next_keys(
 ) -> Result<(Vec<Bytes>, u64), Error> {
     let prefix = prefix.to_owned();
     let read = move |view: &View| {
-        let scan_after = |after| scan(view, &[KV_RESERVED], prefix.as_bytes(), after, limit);
-        let found = scan_after(cursor.as_deref())?;
-        if cursor.is_some() && found.value.len() < limit { scan_after(None) } else { Ok(found) }
+        let scan_after = |after: Option<&[u8]>, limit| {
+            scan(view, &[KV_RESERVED], prefix.as_bytes(), after, limit)
+        };
+        let found = scan_after(cursor.as_deref(), limit)?;
+        if cursor.is_none() || found.value.len() == limit {
+            return Ok(found);
+        }
+        // Large values also make a page short.
+        match found.value.last() {
+            Some((last, _)) if !scan_after(Some(last), 1)?.value.is_empty() => Ok(found),
+            _ => scan_after(None, limit),
+        }
     };
     let found = reading(view, read).await??;
     Ok((found.value.into_iter().map(|(key, _)| key).collect(), found.applied.0))

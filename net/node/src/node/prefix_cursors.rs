@@ -1,4 +1,4 @@
-//! Where the deletions of prefixes have got to.
+//! The progress of prefix deletions.
 //!
 //! Each request deletes one batch of keys. The store keeps deleted rows until its next checkpoint, so a scan from the
 //! start of the prefix would step over those of all earlier batches. A cursor is only a hint: keys before it may exist.
