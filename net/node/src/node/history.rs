@@ -251,7 +251,8 @@ impl History {
         let publish = async {
             loop {
                 env::timeout(POLL_EVERY, self.applied.notified()).await.ok();
-                let (readable, head) = (self.readable(), self.head());
+                let readable = self.readable();
+                let head = self.head();
                 if !self.publish(readable, head) {
                     return;
                 }
