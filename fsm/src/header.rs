@@ -11,8 +11,15 @@ use thiserror::Error;
 
 /// Magic of the header row of a store.
 pub const STORE_MAGIC: [u8; 4] = *b"HFST";
-/// Version of the store's records and header.
-pub const STORE_VERSION: u16 = 2;
+/// The newest version of a store. It keeps its revision history in chunks.
+pub const STORE_VERSION: u16 = 3;
+/// The version of a store without chunks, which 0.1.6 can read too. It is also that of the header in a snapshot.
+const PLAIN_VERSION: u16 = 2;
+
+/// The checksum starts from the version, so that no flipped bit turns one version into the other.
+fn checksum(version: u16, body: &[u8]) -> u32 {
+    crc32c::crc32c_append(u32::from(version - PLAIN_VERSION), body)
+}
 
 /// The header of a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,12 +110,18 @@ impl Header {
     /// Encodes it as `magic, version: u16, crc32c: u32 of the body, body`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_for_store(false)
+    }
+
+    /// The same with the version that a store needs. An older build then rejects the store, instead of missing its chunks.
+    pub(crate) fn encode_for_store(&self, has_chunks: bool) -> Vec<u8> {
+        let version = if has_chunks { STORE_VERSION } else { PLAIN_VERSION };
         let body = codec::encode("header", self)
             .expect("a header is a few hundred bytes, far below the codec's limit");
         let mut out = Vec::with_capacity(10 + body.len());
         out.extend_from_slice(&STORE_MAGIC);
-        out.extend_from_slice(&STORE_VERSION.to_le_bytes());
-        out.extend_from_slice(&crc32c::crc32c(&body).to_le_bytes());
+        out.extend_from_slice(&version.to_le_bytes());
+        out.extend_from_slice(&checksum(version, &body).to_le_bytes());
         out.extend_from_slice(&body);
         out
     }
@@ -127,12 +140,15 @@ impl Header {
         let (version, rest) =
             rest.split_first_chunk::<2>().ok_or_else(|| corrupt("the header is cut short"))?;
         let found = u16::from_le_bytes(*version);
-        if found != STORE_VERSION {
-            return Err(HeaderFault::other_format(found, STORE_VERSION));
+        if !(PLAIN_VERSION..=STORE_VERSION).contains(&found) {
+            return Err(HeaderFault::other_format(
+                found,
+                found.clamp(PLAIN_VERSION, STORE_VERSION),
+            ));
         }
         let (crc, body) =
             rest.split_first_chunk::<4>().ok_or_else(|| corrupt("the header is cut short"))?;
-        if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
+        if checksum(found, body) != u32::from_le_bytes(*crc) {
             return Err(corrupt("the header's checksum does not match"));
         }
         let header: Self =

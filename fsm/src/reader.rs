@@ -78,7 +78,7 @@ impl Reader {
 
     /// The part of [`Reader::verify`] that is affordable at every open. The overlay must be empty.
     pub(crate) fn quick_check(&self) -> Result<(), StoreFault> {
-        let rows = self.base.rows()?;
+        let rows = self.base.rows()?.saturating_add(self.queue.rows);
         let expected = self.header.counts.total() + 1;
         if rows != expected {
             return Err(StoreFault::Untrusted(format!(

@@ -83,7 +83,7 @@ impl Restoring {
                     ((), self.written) = self.store.change(|map, _| {
                         // The parser rejects a key that is not larger than the previous one.
                         for (table, key, value) in &rows {
-                            map.add(*table, &records::key(*table, key), value);
+                            map.add(*table, &records::key(*table, key), value)?;
                         }
                         Ok(())
                     })?;

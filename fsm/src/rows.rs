@@ -3,7 +3,7 @@
 use crate::digest::record_hash;
 use crate::effects::Effects;
 use crate::header::Header;
-use crate::mvcc::layout::{Version, is_marker};
+use crate::mvcc::layout::{Change, ChangeId, Version, is_marker};
 use crate::mvcc::recorder::Recorder;
 use crate::mvcc::source::Source;
 use crate::notes::Note;
@@ -11,7 +11,8 @@ use crate::notice::Notice;
 use crate::reader::{Flow, Reader, decode};
 use crate::records::{Counts, Record, TableId};
 use crate::rules::{KV_LIFETIMES, KV_RESERVED};
-use crate::storage::overlay::{Gaps, Layer, Order, Row};
+use crate::storage::draft::Draft;
+use crate::storage::overlay::{Gaps, Order, Row};
 use crate::versions::Touched;
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::StoreFault;
@@ -23,7 +24,7 @@ const GAP_REMOVALS: usize = 4;
 
 /// The result of a transaction, for the store to publish.
 pub(crate) struct Changes {
-    pub(crate) layer: Layer,
+    pub(crate) draft: Draft,
     pub(crate) gaps: Gaps,
     pub(crate) growth: i64,
     pub(crate) marker_growth: i64,
@@ -34,7 +35,7 @@ pub(crate) struct Rows<'txn> {
     /// The state before the transaction.
     before: &'txn Reader,
     /// Its changes so far, which no reader sees.
-    written: Layer,
+    written: Draft,
     gaps: RefCell<Gaps>,
     /// Sum of the hashes of all records. Invariant: equals a full recomputation.
     digest: u128,
@@ -65,7 +66,7 @@ impl<'txn> Rows<'txn> {
     pub(crate) fn new(before: &'txn Reader, gaps: Gaps) -> Self {
         Self {
             before,
-            written: Layer::default(),
+            written: Draft::new(before.queue),
             gaps: RefCell::new(gaps),
             digest: before.header.digest,
             counts: before.header.counts,
@@ -180,9 +181,16 @@ impl<'txn> Rows<'txn> {
     }
 
     /// Writes an encoded record that is known not to exist. It does not count as a change of any key.
-    pub(crate) fn add(&mut self, table: TableId, key: &[u8], value: &[u8]) {
-        self.marker_growth += i64::from(is_marker(key)) * size(key, value);
-        self.insert(table, key, value);
+    pub(crate) fn add(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StoreFault> {
+        let (hash, bytes) = measure(table, key, value);
+        self.marker_growth += i64::from(is_marker(key)) * bytes;
+        self.count_new(table, key, (hash, bytes));
+        self.written.add(key, value, hash)
     }
 
     /// Returns true if the record is new.
@@ -196,12 +204,16 @@ impl<'txn> Rows<'txn> {
     /// Counts the record as a new one. Returns this transaction's earlier row for the key.
     fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Option<Row> {
         let (hash, bytes) = measure(table, key, value);
+        self.count_new(table, key, (hash, bytes));
+        self.written.insert(Row::record(key, value, hash))
+    }
+
+    fn count_new(&mut self, table: TableId, key: &[u8], (hash, bytes): (u128, i64)) {
         self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
         self.gaps.get_mut().on_write(key);
         self.counts.0[table.position()] += 1;
         self.digest = self.digest.wrapping_add(hash);
         self.growth += bytes;
-        self.written.insert(Row::record(key, value, hash))
     }
 
     /// Writes a row of the revision history, which does not count as a change of any key.
@@ -212,10 +224,20 @@ impl<'txn> Rows<'txn> {
         Ok(())
     }
 
-    /// Like [`Self::put_internal`], for a row that is known not to exist. This saves a search in the file.
-    pub(crate) fn add_internal(&mut self, key: &[u8], value: &[u8]) {
-        self.add(TableId::Kv, key, value);
+    /// Adds the newest change to the history.
+    pub(crate) fn append_change(
+        &mut self,
+        id: ChangeId,
+        change: &Change<'_>,
+    ) -> Result<(), StoreFault> {
+        let key = id.key();
+        let row = self.written.append(id.number(), |out| change.encode(out))?;
+        let (hash, bytes) = measure(TableId::Kv, &key, row);
+        self.count_new(TableId::Kv, &key, (hash, bytes));
         self.history.head.rows += 1;
+        self.history.head.bytes += bytes.cast_unsigned();
+        self.history.head.revision = id.revision;
+        Ok(())
     }
 
     pub(crate) fn remove_internal(&mut self, key: &[u8]) -> Result<(), StoreFault> {
@@ -225,10 +247,11 @@ impl<'txn> Rows<'txn> {
         Ok(())
     }
 
-    /// Like [`Self::remove_internal`], for a row that the caller has just [measured](measure). This saves a search.
-    pub(crate) fn remove_measured(&mut self, key: &[u8], old: (u128, i64)) {
+    /// Removes the oldest change from the history. The caller has [measured](measure) it.
+    pub(crate) fn remove_change(&mut self, id: ChangeId, old: (u128, i64)) {
+        let key = id.key();
         self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
-        self.written.insert(Row::new(key, None));
+        self.written.remove(&key, old.1.cast_unsigned());
         self.subtract(TableId::Kv, old);
         self.history.head.rows -= 1;
     }
@@ -251,7 +274,7 @@ impl<'txn> Rows<'txn> {
 
     fn erase(&mut self, table: TableId, key: &[u8]) -> Result<bool, StoreFault> {
         self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
-        let Some(old) = self.measure_old(table, key, self.written.get(key))? else {
+        let Some(old) = self.measure_old(table, key, self.written.layer().get(key))? else {
             return Ok(false);
         };
         self.written.insert(Row::new(key, None));
@@ -378,7 +401,7 @@ impl<'txn> Rows<'txn> {
         header.digest = self.digest;
         header.counts = self.counts;
         Changes {
-            layer: self.written,
+            draft: self.written,
             gaps: self.gaps.into_inner(),
             growth: self.growth,
             marker_growth: self.marker_growth,

@@ -2,7 +2,8 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `overlay`, `cache`, `reader`, `file_access`, `scanned` | changes in memory, and reads on top of the file |
+//! | `draft`, `overlay`, `cache`, `reader`, `file_access`, `scanned` | changes in memory, and reads on top of the file |
+//! | `queue` | the rows of the revision history, in chunks |
 //! | `flush`, `pace` | checkpoints, and how far writes may run ahead of them |
 //! | `file`, `records`, `notes`, `backend`, `panic_guard` | redb and its file |
 //! | `budget`, `space`, `ballast`, `compaction` | dividing, holding and returning disk space |
@@ -15,6 +16,7 @@ pub(crate) mod budget;
 mod cache;
 pub(crate) mod compaction;
 pub(crate) mod corruption_marker;
+pub(crate) mod draft;
 pub(crate) mod file;
 pub(crate) mod file_access;
 mod flush;
@@ -22,6 +24,7 @@ pub(crate) mod notes;
 pub(crate) mod overlay;
 pub(crate) mod pace;
 pub(crate) mod panic_guard;
+pub(crate) mod queue;
 pub(crate) mod reader;
 mod records;
 pub(crate) mod scanned;
@@ -30,6 +33,7 @@ pub(crate) mod summary;
 
 use backend::Gate;
 use cache::RowCache;
+use draft::Draft;
 use file::{File, NoteRows};
 use flush::Flush;
 use holdfast_consensus::Index;
@@ -37,8 +41,9 @@ use holdfast_consensus::fault::StoreFault;
 use holdfast_log::disk::is_full;
 use overlay::{Gaps, Layer, Limits, Row};
 use pace::Pacer;
+use queue::table::Stored;
 use reader::{Base, State};
-use redb::{TableDefinition, Value};
+use redb::{TableDefinition, TableStats, Value};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use summary::{Summary, SummaryFile, Totals};
@@ -49,14 +54,8 @@ pub const STORE_DIR: &str = "store";
 pub(crate) const STALE_PREFIX: &str = "stale-";
 /// The key of the header row. It sorts before every other key.
 pub(crate) const HEADER_KEY: [u8; 1] = [0];
-/// The rows with this prefix form a queue: they are appended, and removed from the front. No scan starts before that.
-pub(crate) const QUEUE: &[u8] = b"\x05_holdfast/mvcc/change/";
 /// The size of a row is that of its key and value, plus this many bytes. A snapshot stores their lengths in them.
 pub(crate) const ROW_BYTES: u64 = 16;
-
-fn is_queued(key: &[u8]) -> bool {
-    key.starts_with(QUEUE)
-}
 
 /// Turns an error of the disk into a fault.
 pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
@@ -66,8 +65,8 @@ pub(crate) fn disk_fault(what: &str, error: &io::Error) -> StoreFault {
 
 /// What the owner of the rows keeps with each state.
 pub(crate) trait Meta: Clone {
-    /// The row under [`HEADER_KEY`] that each checkpoint writes.
-    fn header_row(&self) -> Row;
+    /// The row under [`HEADER_KEY`] that each checkpoint writes. It also says whether the file has a [`queue`].
+    fn header_row(&self, has_queue: bool) -> Row;
     /// The sum of the [hashes](crate::digest) of all other rows.
     fn digest(&self) -> u128;
     /// The sizes of those rows.
@@ -79,6 +78,13 @@ pub(crate) trait Meta: Clone {
 pub(crate) struct Density {
     pub(crate) bytes: u64,
     pub(crate) pages: u64,
+}
+
+impl Density {
+    fn of(stats: &TableStats) -> Self {
+        let pages = stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
+        Self { bytes: stats.stored_bytes(), pages }
+    }
 }
 
 /// One open file, and the overlay of changes that are not in it yet.
@@ -128,7 +134,8 @@ impl<M: Meta> Engine<M> {
         let base = Arc::new(file.read()?);
         let notes_from = (!base.has_idle_table()?).then_some(next);
         let (active, frozen, cache, number, gaps, flush, pacer, density) = Default::default();
-        let state = State { meta, active, frozen, base, cache, number, notes_from };
+        let queue = base.extent()?;
+        let state = State { meta, active, frozen, queue, base, cache, number, notes_from };
         let (state, limits) = (RwLock::new(Arc::new(state)), Mutex::new(limits));
         Ok(Self {
             state,
@@ -178,9 +185,15 @@ impl<M: Meta> Engine<M> {
         *self.density.lock().unwrap_or_else(PoisonError::into_inner) = density;
     }
 
-    /// Reads every page of a state of the file.
-    pub(crate) fn measure_density(&self, base: &Base) -> Result<(), StoreFault> {
-        base.density().map(|density| self.set_density(density))
+    /// Reads every page of a state of the file. Returns the size of the rows in its map.
+    pub(crate) fn measure_density(&self, base: &Base) -> Result<u64, StoreFault> {
+        let map = base.map_density()?;
+        let queue = base.chunks.as_ref().map_or(Ok(Density::default()), Stored::density)?;
+        self.set_density(Density {
+            bytes: map.bytes + queue.bytes,
+            pages: map.pages + queue.pages,
+        });
+        Ok(map.bytes)
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -232,7 +245,8 @@ impl<M: Meta> Engine<M> {
     }
 
     /// Makes these changes visible, together with the effect of `then`. There must be only one writer.
-    pub(crate) fn write_layer(&self, layer: Layer, then: impl FnOnce(&mut M, &Layer)) {
+    pub(crate) fn write_layer(&self, draft: Draft, then: impl FnOnce(&mut M, &Layer)) {
+        let (layer, queue) = draft.finish();
         let limits = self.limits();
         let (mut cache, number) = {
             let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
@@ -246,6 +260,7 @@ impl<M: Meta> Engine<M> {
             // A replaced cache may be large, so it is dropped after the lock is released.
             std::mem::swap(&mut state.cache, &mut cache);
             state.number = number;
+            state.queue = queue;
             then(&mut state.meta, &layer);
             let (before, bytes) = (state.active.cost(), layer.bytes() as u64);
             Arc::make_mut(&mut state.active).absorb(layer);

@@ -156,8 +156,8 @@ impl Model {
 }
 
 impl Meta for Model {
-    fn header_row(&self) -> Row {
-        Row::new(&HEADER_KEY, Some(&self.header.encode()))
+    fn header_row(&self, has_queue: bool) -> Row {
+        Row::new(&HEADER_KEY, Some(&self.header.encode_for_store(has_queue)))
     }
 
     fn digest(&self) -> u128 {
@@ -244,10 +244,10 @@ impl Store {
     /// Measures the density and the sizes of a store whose overlay is empty. It reads every page.
     fn measure(&self) -> Result<Totals, StoreFault> {
         let state = self.read();
-        self.measure_density(&state.base)?;
+        let map_bytes = self.measure_density(&state.base)?;
         let header_bytes = size(&HEADER_KEY, &state.header.encode()).cast_unsigned();
-        let framing = ROW_BYTES * (state.header.counts.total() + 1);
-        let bytes = self.density().bytes.saturating_sub(framing + header_bytes);
+        let framing = ROW_BYTES * state.base.rows()?;
+        let bytes = map_bytes.saturating_sub(framing + header_bytes) + state.queue.bytes;
         let markers = Section::Deleted.prefix();
         let mut marker_bytes = 0;
         state.scan_range((&markers, &after_prefix(&markers)), |key, value| {
@@ -341,7 +341,7 @@ impl Store {
     pub(crate) fn publish(&self, (changes, header): (Changes, Header)) -> Header {
         *self.gaps.lock().unwrap_or_else(PoisonError::into_inner) = changes.gaps;
         let index_bytes = self.limits().index;
-        self.write_layer(changes.layer, |model, layer| {
+        self.write_layer(changes.draft, |model, layer| {
             KeyIndex::apply(&mut model.index, layer, index_bytes);
             model.header.clone_from(&header);
             for row in Section::RESIDENT.iter().filter_map(|section| layer.get(&section.prefix())) {

@@ -448,9 +448,9 @@ fn commands_responses_and_header_round_trip() {
 #[test]
 fn unsupported_header_error_names_both_versions() {
     let mut newer = Header::default().encode();
-    newer[4] = 3;
+    newer[4] = 4;
     let text = Header::decode(&newer).unwrap_err().to_string();
-    assert!(text.contains("format 3") && text.contains("up to 2"), "{text}");
+    assert!(text.contains("format 4") && text.contains("up to 3"), "{text}");
     newer[4] = 1;
     let text = Header::decode(&newer).unwrap_err().to_string();
     assert!(text.contains("format 1") && text.contains("reads format 2"), "{text}");
@@ -461,5 +461,5 @@ fn unsupported_header_error_names_both_versions() {
     assert_eq!(named, [true, true], "{text}");
     let at_open = |bytes: &[u8]| OpenError::from(Header::decode(bytes).unwrap_err()).to_string();
     assert!(at_open(&newer.encode()).contains("meta.redb has applied entry type"));
-    assert!(at_open(b"HFST\x03\0").contains("meta.redb was written in format 3"));
+    assert!(at_open(b"HFST\x04\0").contains("meta.redb was written in format 4"));
 }

@@ -20,6 +20,7 @@
 
 use super::{KeyValue, LeaseId, PREFIX, corrupt};
 use crate::records::TableId;
+use crate::storage::queue;
 use bytes::{Buf, BufMut, Bytes};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Micros, codec};
@@ -30,8 +31,6 @@ use serde::{Deserialize, Serialize};
 const ROW_HEAD: usize = 16;
 /// The bytes after the value of a key that was written with history on.
 pub(crate) const TAIL: usize = 28;
-/// The start of the full key of every change.
-pub(crate) const CHANGES: &[u8] = crate::storage::QUEUE;
 
 /// A kind of row.
 #[derive(Copy, Clone)]
@@ -60,7 +59,7 @@ impl Section {
     /// The full key of a row. Numbers in keys are big-endian.
     pub(crate) fn key(self, first: &[u8], second: &[u8]) -> Vec<u8> {
         let name = match self {
-            Self::Change => return [CHANGES, first, second].concat(),
+            Self::Change => return [queue::PREFIX, first, second].concat(),
             Self::Deleted => "deleted/",
             Self::Due => "due/",
             Self::Gaps => "gaps",
@@ -119,8 +118,13 @@ pub(crate) struct ChangeId {
 }
 
 impl ChangeId {
-    pub(crate) fn key(self) -> Vec<u8> {
-        Section::Change.key(&self.revision.to_be_bytes(), &self.position.to_be_bytes())
+    /// The end of its key: the revision, and then the position.
+    pub(crate) fn number(self) -> queue::Id {
+        u128::from(self.revision) << u32::BITS | u128::from(self.position)
+    }
+
+    pub(crate) fn key(self) -> queue::Key {
+        queue::key_of(self.number())
     }
 
     pub(crate) fn of_key(key: &[u8]) -> Result<Self, StoreFault> {
@@ -132,9 +136,13 @@ impl ChangeId {
 /// The start of a row whose value has `length` bytes.
 fn begin_row(modified: u64, length: usize) -> Vec<u8> {
     let mut row = Vec::with_capacity(ROW_HEAD + length + TAIL);
-    row.put_u64_le(modified);
-    row.put_u64_le(length as u64);
+    put_row_head(&mut row, modified, length);
     row
+}
+
+fn put_row_head(out: &mut Vec<u8>, modified: u64, length: usize) {
+    out.put_u64_le(modified);
+    out.put_u64_le(length as u64);
 }
 
 pub(crate) fn encode<T: Serialize>(record: &T) -> Vec<u8> {
@@ -224,10 +232,11 @@ pub(crate) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// Appends its row.
+    pub(crate) fn encode(&self, row: &mut Vec<u8>) {
         let parts = [self.key, self.before.unwrap_or_default(), self.after.unwrap_or_default()];
         let fixed = 8 + 3 * 8 + self.deletion.map_or(0, |_| 12);
-        let mut row = begin_row(0, fixed + parts.iter().map(|part| part.len()).sum::<usize>());
+        put_row_head(row, 0, fixed + parts.iter().map(|part| part.len()).sum::<usize>());
         row.put_u64_le(self.time);
         for part in parts {
             row.put_u64_le(part.len() as u64);
@@ -237,7 +246,6 @@ impl<'a> Change<'a> {
             row.put_u64_le(deletion.revision);
             row.put_u32_le(deletion.position);
         }
-        row
     }
 
     pub(crate) fn decode(row: &'a [u8]) -> Result<Self, StoreFault> {

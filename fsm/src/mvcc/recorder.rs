@@ -143,11 +143,7 @@ pub(crate) fn end_entry(rows: &mut Rows<'_>, entry: &Entry) -> Result<(), StoreF
             rows.remove_internal(&marker())?;
         }
         leases::update(rows, &key, (before, after))?;
-        let row = Change { time: entry.time, key: &key, before, after, deletion }.encode();
-        let key = id.key();
-        rows.add_internal(&key, &row);
-        rows.history.head.bytes += (key.len() + row.len()) as u64;
-        rows.history.head.revision = id.revision;
+        rows.append_change(id, &Change { time: entry.time, key: &key, before, after, deletion })?;
     }
     rows.history.pending = pending;
     Ok(())

@@ -38,7 +38,7 @@ struct Deleted {
 
 impl Summary {
     fn read(source: Source<'_>, head: Head) -> Result<Self, StoreFault> {
-        let note = match source.newer.get(&notes::key(PERMANENT)) {
+        let note = match source.newer.layer().get(&notes::key(PERMANENT)) {
             Some(row) => row.value().map(<[u8]>::to_vec),
             None => source.reader.encoded_effects(PERMANENT, PERMANENT)?.pop().map(|it| it.1),
         };

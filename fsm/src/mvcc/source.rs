@@ -8,7 +8,8 @@ use crate::reader::{Flow, Reader};
 use crate::records::{self, TableId};
 use crate::rows::after_prefix;
 use crate::rules::KV_RESERVED;
-use crate::storage::overlay::{Layer, Order, Row};
+use crate::storage::draft::Draft;
+use crate::storage::overlay::{Order, Row};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use serde::de::DeserializeOwned;
@@ -40,12 +41,12 @@ impl Budget {
 #[derive(Copy, Clone)]
 pub(crate) struct Source<'a> {
     pub(crate) reader: &'a Reader,
-    pub(crate) newer: &'a Layer,
+    pub(crate) newer: &'a Draft,
 }
 
 impl<'a> Source<'a> {
     pub(crate) const fn of(reader: &'a Reader) -> Self {
-        Self { reader, newer: Layer::EMPTY }
+        Self { reader, newer: Draft::EMPTY }
     }
 
     pub(crate) fn with<T>(
@@ -53,10 +54,7 @@ impl<'a> Source<'a> {
         key: &[u8],
         take: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreFault> {
-        match self.newer.get(key) {
-            Some(row) => Ok(row.value().map(take)),
-            None => self.reader.with(key, take),
-        }
+        self.reader.with_newer(self.newer, key, take)
     }
 
     pub(crate) fn get<T: DeserializeOwned>(self, key: &[u8]) -> Result<Option<T>, StoreFault> {
@@ -66,7 +64,7 @@ impl<'a> Source<'a> {
     /// The row of a [resident section](Section::RESIDENT).
     fn resident_row(self, section: Section) -> Option<&'a [u8]> {
         let key = section.prefix();
-        self.newer.get(&key).or_else(|| self.reader.resident.get(&key)).and_then(Row::value)
+        self.newer.layer().get(&key).or_else(|| self.reader.resident.get(&key)).and_then(Row::value)
     }
 
     /// Like [`Self::get`], for a resident section. It never reads the file.

@@ -8,8 +8,7 @@
 //! cache is therefore updated before a state is published.
 
 use crate::digest::record_hash;
-use crate::storage::is_queued;
-use crate::storage::overlay::{Layer, NOTES, Row};
+use crate::storage::overlay::{CHUNKS, Layer, Row};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -72,10 +71,10 @@ impl RowCache {
         self.max_bytes
     }
 
-    /// The shard and the hash of a key, unless it is never cached.
+    /// The shard and the hash of a key, unless the cache is off.
     #[expect(clippy::cast_possible_truncation, reason = "each half of the hash is a hash")]
     fn locate(&self, key: &[u8]) -> Option<(MutexGuard<'_, Shard>, u64)> {
-        if self.shards.is_empty() || is_queued(key) {
+        if self.shards.is_empty() {
             return None;
         }
         let hash = record_hash(0, key, &[]);
@@ -96,7 +95,7 @@ impl RowCache {
             return;
         }
         self.newest.store(state, Ordering::SeqCst);
-        for row in changes.range(&[], &[NOTES]) {
+        for row in changes.range(&[], &[CHUNKS]) {
             let Some((mut shard, hash)) = self.locate(row.key()) else { continue };
             shard.remove(hash);
             if !row.is_removed() {

@@ -6,9 +6,10 @@
 //! Invariant: a record at or below the cursor is equal in both files, unless its key is in `changed`. The copy is
 //! complete only if its own digest equals that of the live store.
 
+use super::draft::Draft;
 use super::file::NoteRows;
 use super::notes::{EFFECTS, IDLE};
-use super::overlay::{Layer, Row};
+use super::overlay::Row;
 use super::reader::{Flow, State};
 use super::{Engine, HEADER_KEY, Meta};
 use crate::digest::record_hash;
@@ -139,18 +140,32 @@ impl<M: Meta> StoreCopy<M> {
         Ok(flow)
     }
 
+    /// The changes that a slice makes to the copy. A row of the queue never changes, and the slice has those that
+    /// were added or removed in order.
+    fn draft(&mut self, slice: &Slice<M>) -> Result<Draft, StoreFault> {
+        let copied = self.target.read();
+        let mut draft = Draft::new(copied.queue);
+        for (key, value) in &slice.records {
+            let hash = |value: &[u8]| record_hash(key[0], &key[1..], value);
+            let old = copied.with(key, |old| (hash(old), key.len() + old.len()))?;
+            let new_hash = value.as_deref().map_or(0, hash);
+            match (old, value) {
+                (None, None) => {}
+                (None, Some(value)) => draft.add(key, value, new_hash)?,
+                (Some((_, bytes)), None) => draft.remove(key, bytes as u64),
+                (Some(_), Some(value)) => drop(draft.insert(Row::record(key, value, new_hash))),
+            }
+            let old_hash = old.map_or(0, |(hash, _)| hash);
+            self.digest = self.digest.wrapping_sub(old_hash).wrapping_add(new_hash);
+        }
+        Ok(draft)
+    }
+
     /// Writes a slice durably. Returns true once the copy is complete. An error affects only the
     /// copy.
     pub(crate) fn write(&mut self, slice: &Slice<M>) -> Result<bool, StoreFault> {
-        let mut layer = Layer::default();
-        for (key, value) in &slice.records {
-            let hash = |value: &[u8]| record_hash(key[0], &key[1..], value);
-            let old = self.target.read().with(key, hash)?.unwrap_or(0);
-            let new = value.as_deref().map_or(0, hash);
-            self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
-            layer.insert(Row::new(key, value.as_deref()));
-        }
-        self.target.write_layer(layer, |_, _| {});
+        let draft = self.draft(slice)?;
+        self.target.write_layer(draft, |_, _| {});
         let Some(trailer) = &slice.trailer else {
             return self.target.save_with(|_| Ok(())).map(|()| false);
         };

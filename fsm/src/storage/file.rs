@@ -2,8 +2,9 @@
 
 use super::backend::{Backend, Checksums, Gate, StoreFile, file_fault};
 use super::ballast::SpareSpace;
-use super::overlay::{NOTES, Row};
+use super::overlay::{CHUNKS, NOTES, Row};
 use super::panic_guard::Contained;
+use super::queue::{self, Id};
 use super::reader::{Base, ROWS};
 use super::{disk_fault, notes};
 use holdfast_consensus::Index;
@@ -129,13 +130,21 @@ pub(crate) struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    /// Writes rows of the overlay: records, removals and notes.
+    /// Writes rows of the overlay: records, removals, chunks and notes.
     pub(crate) fn write_rows(&self, rows: &[Row]) -> Result<(), StoreFault> {
-        let (records, notes) = rows.split_at(rows.partition_point(|row| *row.key() < [NOTES][..]));
+        let before = |first| rows.partition_point(|row| *row.key() < [first][..]);
+        let (rows, notes) = rows.split_at(before(NOTES));
+        let (records, chunks) = rows.split_at(before(CHUNKS));
         let table = self.gate.run("open the store's map", || self.txn.open_table(ROWS))?;
         let mut table = Contained::new(table);
         super::records::write(&mut table, self.gate, records)?;
+        queue::table::write(&self.txn, self.gate, chunks)?;
         notes::write(&self.txn, self.gate, notes)
+    }
+
+    /// Deletes the chunks through the one that ends with this id.
+    pub(super) fn delete_chunks(&self, last: Id) -> Result<(), StoreFault> {
+        queue::table::delete(&self.txn, self.gate, last)
     }
 
     /// Records that the notes of idle entries are complete from `first` on.

@@ -20,6 +20,9 @@ use super::{Engine, Meta, disk_fault, reader};
 use holdfast_consensus::fault::StoreFault;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
+/// A step that deletes chunks writes almost nothing, so it covers this many slices.
+const DELETED_SLICES: usize = 4;
+
 /// Coordinates the threads that run the steps of a checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Flush {
@@ -94,11 +97,14 @@ impl<M: Meta> Engine<M> {
         self.flush.lock().checkpoint = Some(pace);
     }
 
-    /// Adds the current header to the changes, as the row under which the file stores it.
+    /// Adds the current header and the extent of the queue to the changes, as the rows under which the file stores them.
     fn stage_header(&self) {
         let totals = self.update(|state| {
-            let row = state.meta.header_row();
-            Arc::make_mut(&mut state.active).insert(row);
+            let active = Arc::make_mut(&mut state.active);
+            active.insert(state.meta.header_row(state.queue.is_used()));
+            if state.queue.is_used() {
+                active.insert(state.queue.row());
+            }
             state.meta.totals()
         });
         self.flush.stage_totals(totals);
@@ -131,17 +137,38 @@ impl<M: Meta> Engine<M> {
         let mut step = Step { store: self, outcome: None };
         let outcome = match self.gate().check_open() {
             Err(e) => Err(disk_fault("write a checkpoint", &e)),
-            // A commit that waits for space is not durable. It is repeated once there is some.
-            Ok(()) if self.backlog().frozen == 0 => {
-                self.commit(|_| Ok(())).map(|()| !self.is_blocked())
-            }
-            Ok(()) => {
-                self.write_slice(self.limits().slice, |state| &mut state.frozen).map(|()| false)
-            }
+            Ok(()) => self.advance_checkpoint(),
         };
         pace.set_remaining(self.read().frozen.cost());
         step.outcome = Some(outcome.clone());
         outcome.map(|_| true)
+    }
+
+    /// Does the work of one step. Returns true if the checkpoint is complete.
+    fn advance_checkpoint(&self) -> Result<bool, StoreFault> {
+        if self.backlog().frozen > 0 {
+            self.write_slice(self.limits().slice, |state| &mut state.frozen)?;
+            return Ok(false);
+        }
+        if self.delete_trimmed_chunks()? {
+            return Ok(false);
+        }
+        self.commit(|_| Ok(()))?;
+        // A commit that waits for space is not durable. It is repeated once there is some.
+        Ok(!self.is_blocked())
+    }
+
+    /// Deletes some of the chunks before the extent in the file. Returns false if none was left.
+    ///
+    /// Invariant: no row of the next durable commit is deleted. A later trim has not reached the file, so it does not count.
+    fn delete_trimmed_chunks(&self) -> Result<bool, StoreFault> {
+        let base = Arc::clone(&self.read().base);
+        let Some(chunks) = &base.chunks else { return Ok(false) };
+        let bytes = DELETED_SLICES * self.limits().slice;
+        let Some(last) = chunks.removable(base.extent()?.front, bytes)? else { return Ok(false) };
+        drop(base);
+        self.write(false, |txn| txn.delete_chunks(last), |_| {})?;
+        Ok(true)
     }
 
     /// True while writes wait in memory because the disk is full. No more rows should be written.
@@ -177,6 +204,7 @@ impl<M: Meta> Engine<M> {
     ) -> Result<(), StoreFault> {
         self.stage_header();
         self.drain()?;
+        while self.delete_trimmed_chunks()? {}
         self.commit(extra)
     }
 

@@ -23,7 +23,9 @@ pub(crate) use layer::{Layer, Row};
 use crate::memory::MemoryShares;
 use std::cmp::Ordering;
 
-/// The first byte of the keys under which a layer holds [notes](super::notes). It sorts after every table.
+/// The first byte of the keys under which a layer holds the [queue](super::queue). It sorts after every table.
+pub(crate) const CHUNKS: u8 = 0xfe;
+/// The first byte of the keys under which a layer holds [notes](super::notes).
 pub(crate) const NOTES: u8 = 0xff;
 
 /// The overlay of a large state may take this many bytes for each of the state's rows. Each page of the file then has

@@ -1,11 +1,15 @@
 //! An immutable view of the state at one entry: the overlay on top of a read transaction of the file.
 //!
-//! Invariant: the newest row for a key, in the order active layer, frozen layer, file, is its value in this state.
+//! Invariant: the newest row for a key, in the order active layer, frozen layer, file, is its value in this state. Only
+//! the keys within the extent of the [queue] are looked up there instead.
 
 use super::backend::Gate;
 use super::cache::RowCache;
-use super::overlay::{Layer, NOTES, Order, Row, merged};
+use super::draft::Draft;
+use super::overlay::{CHUNKS, Layer, Order, Row, merged};
 use super::panic_guard::Contained;
+use super::queue::table::{self, Stored};
+use super::queue::{self, Extent};
 use super::{Density, ROW_BYTES, file_access, notes, scanned};
 use crate::digest::record_hash;
 use holdfast_consensus::Index;
@@ -32,6 +36,7 @@ pub(crate) enum Flow {
 /// A read transaction of the file. redb reuses none of its pages while it exists.
 pub(crate) struct Base {
     table: Contained<ReadOnlyTable<&'static [u8], &'static [u8]>>,
+    pub(super) chunks: Option<Stored>,
     txn: Contained<ReadTransaction>,
     gate: Arc<Gate>,
     /// Lets the store count its read transactions.
@@ -46,7 +51,8 @@ impl Base {
     ) -> Result<Self, StoreFault> {
         let txn = Contained::new(gate.run("begin a read", || db.begin_read())?);
         let table = Contained::new(gate.run("open the store's map", || txn.open_table(ROWS))?);
-        Ok(Self { table, txn, gate: Arc::clone(gate), _counted: Arc::clone(counter) })
+        let chunks = Stored::open(&txn, gate)?;
+        Ok(Self { table, chunks, txn, gate: Arc::clone(gate), _counted: Arc::clone(counter) })
     }
 
     /// Passes the value of a key to `take`.
@@ -64,6 +70,11 @@ impl Base {
         Ok(Some(take(value)))
     }
 
+    pub(super) fn extent(&self) -> Result<Extent, StoreFault> {
+        table::read_extent(&self.txn, &self.gate)
+    }
+
+    /// The number of rows in the map.
     pub(crate) fn rows(&self) -> Result<u64, StoreFault> {
         self.gate.run("count the rows", || self.table.len())
     }
@@ -73,11 +84,11 @@ impl Base {
         self.gate.check()
     }
 
-    /// The size of the rows and of their pages. It reads every page.
-    pub(super) fn density(&self) -> Result<Density, StoreFault> {
+    /// The size of the map's rows and of their pages. It reads every page.
+    pub(super) fn map_density(&self) -> Result<Density, StoreFault> {
         let stats = self.gate.run("measure the rows", || self.table.stats())?;
-        let pages = stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
-        Ok(Density { bytes: stats.stored_bytes() + ROW_BYTES * self.rows()?, pages })
+        let Density { bytes, pages } = Density::of(&stats);
+        Ok(Density { bytes: bytes + ROW_BYTES * self.rows()?, pages })
     }
 
     pub(crate) fn has_idle_table(&self) -> Result<bool, StoreFault> {
@@ -93,6 +104,7 @@ pub(crate) struct State<M> {
     pub(crate) active: Arc<Layer>,
     /// Changes that the checkpoint in progress has not written yet.
     pub(crate) frozen: Arc<Layer>,
+    pub(crate) queue: Extent,
     pub(crate) base: Arc<Base>,
     pub(crate) cache: Arc<RowCache>,
     /// Counts the transactions that were published.
@@ -116,7 +128,7 @@ impl<M> Deref for State<M> {
 }
 
 impl<M> State<M> {
-    /// The row of a key, if it can be found without reading the file.
+    /// The row of a key of the map, if it can be found without reading the file.
     pub(crate) fn in_memory(&self, key: &[u8]) -> Option<Cow<'_, Row>> {
         let changed = || self.active.get(key).or_else(|| self.frozen.get(key)).map(Cow::Borrowed);
         self.cache.get(key, self.number).map(Cow::Owned).or_else(changed)
@@ -128,7 +140,20 @@ impl<M> State<M> {
         key: &[u8],
         take: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, StoreFault> {
-        match self.in_memory(key) {
+        self.with_newer(Draft::EMPTY, key, take)
+    }
+
+    /// The same after the changes of `newer`.
+    pub(crate) fn with_newer<T>(
+        &self,
+        newer: &Draft,
+        key: &[u8],
+        take: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, StoreFault> {
+        if let Some(id) = queue::id_of(key).filter(|id| self.extent_with(newer).contains(*id)) {
+            return self.with_queued(newer, id, take);
+        }
+        match newer.layer().get(key).map(Cow::Borrowed).or_else(|| self.in_memory(key)) {
             Some(row) => Ok(row.value().map(take)),
             None if file_access::is_caching() => Ok(self.load(key)?.value().map(take)),
             None => self.base.get(key, take),
@@ -150,7 +175,7 @@ impl<M> State<M> {
         from: &[u8],
         visit: impl FnMut(&[u8], &[u8]) -> Result<Flow, StoreFault>,
     ) -> Result<(), StoreFault> {
-        self.scan(Layer::EMPTY, (from, None), Order::Ascending, visit).map(drop)
+        self.scan(Draft::EMPTY, (from, None), Order::Ascending, visit).map(drop)
     }
 
     /// Like [`Self::scan_from`], but it does not step over the removals that lie between `end` and the next record.
@@ -160,7 +185,7 @@ impl<M> State<M> {
         visit: impl FnMut(&[u8], &[u8]) -> Result<Flow, StoreFault>,
     ) -> Result<(), StoreFault> {
         if from < end {
-            self.scan(Layer::EMPTY, (from, Some(end)), Order::Ascending, visit)?;
+            self.scan(Draft::EMPTY, (from, Some(end)), Order::Ascending, visit)?;
         }
         Ok(())
     }
@@ -168,6 +193,40 @@ impl<M> State<M> {
     /// Visits the records in `from..end` as they are with the changes of `newer`. Returns the number of removals that it
     /// stepped over.
     pub(crate) fn scan(
+        &self,
+        newer: &Draft,
+        (from, end): (&[u8], Option<&[u8]>),
+        order: Order,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<Flow, StoreFault>,
+    ) -> Result<usize, StoreFault> {
+        let extent = self.extent_with(newer);
+        let mut next = extent.front.max(queue::lower_bound(from));
+        let queue_end = extent.end.min(end.map_or(queue::END, queue::lower_bound));
+        if next >= queue_end {
+            return self.scan_map(newer.layer(), (from, end), order, visit);
+        }
+        assert_eq!(order, Order::Ascending, "no descending scan reaches the queue");
+        let mut flow = Flow::Continue;
+        // Each row of the map follows the rows of the queue that sort before it.
+        let removals = self.scan_map(newer.layer(), (from, end), order, |key, value| {
+            let until = queue::lower_bound(key).min(queue_end);
+            if next < until {
+                flow = self.scan_queue(newer, next..until, &mut visit)?;
+                next = until;
+            }
+            if flow == Flow::Continue {
+                flow = visit(key, value)?;
+            }
+            Ok(flow)
+        })?;
+        if flow == Flow::Continue && next < queue_end {
+            self.scan_queue(newer, next..queue_end, &mut visit)?;
+        }
+        Ok(removals)
+    }
+
+    /// The same without the queue.
+    fn scan_map(
         &self,
         newer: &Layer,
         (from, end): (&[u8], Option<&[u8]>),
@@ -177,7 +236,7 @@ impl<M> State<M> {
         file_access::check()?;
         let Base { table, gate, .. } = &*self.base;
         let layers = [newer, &self.active, &self.frozen];
-        let mut changes = merged(layers, (from, end.unwrap_or(&[NOTES])), order).peekable();
+        let mut changes = merged(layers, (from, end.unwrap_or(&[CHUNKS])), order).peekable();
         let bounds = (Bound::Included(from), end.map_or(Bound::Unbounded, Bound::Excluded));
         let mut stored = Contained::new(gate.run("scan the map", || table.range(bounds))?);
         let mut removals = 0;

@@ -1,7 +1,6 @@
 //! Writes records to redb's map. Adjacent new records are written in bulk, which builds each page once and fills it.
 
 use crate::storage::backend::Gate;
-use crate::storage::is_queued;
 use crate::storage::overlay::{PAGE_BYTES, Row};
 use crate::storage::panic_guard::Contained;
 use holdfast_consensus::fault::StoreFault;
@@ -22,22 +21,13 @@ type Table<'txn> = redb::Table<'txn, &'static [u8], &'static [u8]>;
 
 /// The rows must be in key order.
 pub(super) fn write(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<(), StoreFault> {
-    let is_alike = |a: &Row, b: &Row| {
-        is_queued(a.key()) == is_queued(b.key()) && a.is_removed() == b.is_removed()
-    };
-    for run in rows.chunk_by(is_alike) {
-        match run {
-            [first, ..] if !first.is_removed() => match merge_range(table, gate, run)? {
+    for run in rows.chunk_by(|a, b| a.is_removed() == b.is_removed()) {
+        if run[0].is_removed() {
+            gate.run(WHAT, || run.iter().try_for_each(|row| table.remove(row.key()).map(drop)))?;
+        } else {
+            match merge_range(table, gate, run)? {
                 Some(merged) => replace_range(table, gate, &merged)?,
                 None => insert(table, gate, run)?,
-            },
-            [first, .., last] if is_queued(first.key()) => {
-                let stays =
-                    |key: &[u8], _: &[u8]| run.binary_search_by_key(&key, Row::key).is_err();
-                gate.run(WHAT, || table.retain_in(first.key()..=last.key(), stays))?;
-            }
-            _ => {
-                gate.run(WHAT, || run.iter().try_for_each(|row| table.remove(row.key()).map(drop)))?
             }
         }
     }
@@ -52,7 +42,7 @@ fn merge_range(
     rows: &[Row],
 ) -> Result<Option<Vec<Row>>, StoreFault> {
     let [first, .., last] = rows else { return Ok(None) };
-    if rows.len() < REBUILD_ROWS_MIN || is_queued(first.key()) {
+    if rows.len() < REBUILD_ROWS_MIN {
         return Ok(None);
     }
     gate.run(WHAT, || -> Result<_, StorageError> {
@@ -95,8 +85,7 @@ fn replace_range(table: &mut Table<'_>, gate: &Gate, rows: &[Row]) -> Result<(),
 }
 
 fn insert(table: &mut Table<'_>, gate: &Gate, mut rows: &[Row]) -> Result<(), StoreFault> {
-    // Rows of the queue are always appended.
-    let mut streak = if rows.len() > 1 && is_queued(rows[0].key()) { STREAK } else { 0 };
+    let mut streak = 0;
     while let [row, rest @ ..] = rows {
         if streak >= STREAK {
             (rows, streak) = (&rows[append(table, gate, rows)?..], 0);

@@ -150,7 +150,9 @@ impl View {
         }
         let reader = store.read();
         let measured = store.measure_density(&reader.base);
-        measured.map_err(|fault| self.close_on_fault(generation, reader.header.last.index, fault))
+        measured
+            .map(drop)
+            .map_err(|fault| self.close_on_fault(generation, reader.header.last.index, fault))
     }
 
     /// True if the budget needs a measurement of the pages, and no standing snapshot takes one.

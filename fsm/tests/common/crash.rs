@@ -2,11 +2,30 @@
 
 use crate::common::*;
 use holdfast_consensus::fault::StoreFault;
+use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{Entries, LogId};
+use holdfast_consensus::{Body, Entries, LogId};
 use holdfast_fsm::Metastore;
+use holdfast_fsm::mvcc::{KeyRange, MvccCommand, Retention};
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{KeepAll, LoseAll, PowerLoss, RandomLoss};
+
+/// Entries with revision history on. They write several chunks, and trim most of them.
+pub(crate) fn revisions(seed: u64, last: u64) -> Entries {
+    let mut rng = SplitMix64::new(seed);
+    let entry_at = |index| {
+        let key = format!("key-{}", rng.between(0, 12));
+        let length = usize::try_from(rng.between(0, 3000)).expect("small");
+        let command = match rng.between(0, 10) {
+            _ if index == 1 => MvccCommand::Enable,
+            0 => replica::delete(KeyRange::prefix(key)),
+            1 => MvccCommand::Trim(Retention { age: u64::MAX, bytes: 30_000, grace: 0 }),
+            _ => replica::put(&key, vec![b'v'; length], 0),
+        };
+        entry(index, Body::Command(command.encode(0).expect("it encodes")))
+    };
+    run((1..=last).map(entry_at).collect())
+}
 
 /// Digest after each entry of a history, computed on a store that never fails.
 pub(crate) fn digests(all: &Entries) -> Vec<u128> {

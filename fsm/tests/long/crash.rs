@@ -1,11 +1,11 @@
 //! The store under power losses and disk errors at many points.
 
-use crate::common::crash::{digests, losses, run_workload};
+use crate::common::crash::{digests, losses, revisions, run_workload};
 use crate::common::*;
-use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::{SnapshotSink, StateMachine};
+use holdfast_consensus::{Entries, LogId};
 use holdfast_fsm::Metastore;
 use holdfast_log::MemDisk;
 use holdfast_log::mem_disk::{Op, RandomLoss};
@@ -17,8 +17,16 @@ fn digest_at(digests: &[u128], last: LogId) -> u128 {
 
 #[test]
 fn crash_during_apply_or_checkpoint_keeps_durable_state() {
-    let all = random_history(4, 100);
-    let want = digests(&all);
+    crash_at_every_point(&random_history(4, 100));
+}
+
+#[test]
+fn crash_while_chunks_are_written_or_deleted_keeps_durable_state() {
+    crash_at_every_point(&revisions(4, 100));
+}
+
+fn crash_at_every_point(all: &Entries) {
+    let want = digests(all);
     let mut fuse = 0;
     loop {
         let mut blown = false;
@@ -26,7 +34,7 @@ fn crash_during_apply_or_checkpoint_keeps_durable_state() {
             let disk = MemDisk::new();
             let mut machine = open(&disk);
             disk.set_fuse(Some(fuse));
-            let (durable, result) = run_workload(&mut machine, &all);
+            let (durable, result) = run_workload(&mut machine, all);
             blown |= result.is_err();
             let crashed = disk.crash(&mut *loss);
             drop(machine);
@@ -36,7 +44,7 @@ fn crash_during_apply_or_checkpoint_keeps_durable_state() {
             assert!(found.last >= durable, "{why}: found {}", found.last);
             assert_eq!(found.digest, digest_at(&want, found.last), "{why}");
             machine.view().verify_digest().unwrap_or_else(|e| panic!("{why}: {e}"));
-            feed(&mut machine, &all, 11);
+            feed(&mut machine, all, 11);
             assert_eq!(machine.applied().digest, want[100], "{why}");
             machine.checkpoint().unwrap();
         }
@@ -50,8 +58,16 @@ fn crash_during_apply_or_checkpoint_keeps_durable_state() {
 
 #[test]
 fn crash_during_install_leaves_old_or_new_state() {
-    let all = random_history(5, 160);
-    let want = digests(&all);
+    crash_at_every_point_of_an_install(&random_history(5, 160));
+}
+
+#[test]
+fn crash_during_install_of_chunks_leaves_old_or_new_state() {
+    crash_at_every_point_of_an_install(&revisions(5, 160));
+}
+
+fn crash_at_every_point_of_an_install(all: &Entries) {
+    let want = digests(all);
     let mut source = fresh();
     feed(&mut source, &all.take(120), 120);
     let (meta, chunks) = snapshot(&mut source);
@@ -82,7 +98,7 @@ fn crash_during_install_leaves_old_or_new_state() {
             assert!(!done || last == 120, "an adopted state is durable");
             seen[usize::from(last == 120)] += 1;
             machine.view().verify_digest().unwrap();
-            feed(&mut machine, &all, 50);
+            feed(&mut machine, all, 50);
             assert_eq!(machine.applied().digest, want[160], "fuse {fuse}");
             assert_eq!(crashed.files().len(), 1, "leftovers are removed");
         }

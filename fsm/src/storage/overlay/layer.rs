@@ -3,8 +3,6 @@
 //! Applying an entry is mostly a search here, with cold caches. Each level therefore keeps the leading bytes of its keys
 //! as integers side by side, and a search reads a whole key only to break a tie.
 
-use crate::storage::{QUEUE, is_queued};
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Takes one allocation for all but the largest rows. Collecting zeros would too, but is slow without optimisation.
@@ -32,7 +30,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// A row that is not part of the digest: a removal, a note or the header.
+    /// A row that is not part of the digest: a removal, a chunk, a note or the header.
     pub(crate) fn new(key: &[u8], value: Option<&[u8]>) -> Self {
         Self { is_removed: value.is_none(), ..Self::record(key, value.unwrap_or_default(), 0) }
     }
@@ -67,12 +65,9 @@ impl Row {
         self.is_removed
     }
 
+    /// False for chunks and notes, which are appended to their tables.
     fn is_scattered(&self) -> bool {
-        !is_queued(self.key()) && !self.key().starts_with(&[super::NOTES])
-    }
-
-    fn slows_scans(&self) -> bool {
-        self.is_removed && !is_queued(self.key())
+        *self.key() < [super::CHUNKS][..]
     }
 
     pub(crate) fn weight(&self) -> usize {
@@ -88,18 +83,9 @@ fn head(key: &[u8]) -> u64 {
     }
 }
 
-/// The same for the first 16 bytes. All changes of the history share those, so their revision replaces the last eight.
+/// The same for the first 16 bytes.
 fn long_head(key: &[u8]) -> u128 {
-    let (first, shared) = (head(key), key.len().min(QUEUE.len()));
-    let second = match first == head(QUEUE) {
-        false => key.get(8..).map_or(0, head),
-        true => match key[..shared].cmp(QUEUE) {
-            Ordering::Less => 0,
-            Ordering::Equal => head(&key[shared..]),
-            Ordering::Greater => u64::MAX,
-        },
-    };
-    u128::from(first) << 64 | u128::from(second)
+    u128::from(head(key)) << 64 | u128::from(key.get(8..).map_or(0, head))
 }
 
 #[derive(Clone, Debug)]
@@ -217,20 +203,20 @@ impl Totals {
     fn add(&mut self, row: &Row) {
         self.rows += 1;
         self.scattered += usize::from(row.is_scattered());
-        self.removals += usize::from(row.slows_scans());
+        self.removals += usize::from(row.is_removed);
         self.bytes += row.weight();
     }
 
     fn subtract(&mut self, row: &Row) {
         self.rows -= 1;
         self.scattered -= usize::from(row.is_scattered());
-        self.removals -= usize::from(row.slows_scans());
+        self.removals -= usize::from(row.is_removed);
         self.bytes -= row.weight();
     }
 }
 
 impl Layer {
-    pub(crate) const EMPTY: &Self = &Self {
+    pub(crate) const EMPTY: Self = Self {
         root: Branch::EMPTY,
         totals: Totals { rows: 0, removals: 0, scattered: 0, bytes: 0 },
     };
@@ -240,7 +226,7 @@ impl Layer {
         self.totals.rows
     }
 
-    /// The number of removals that scans may have to step over.
+    /// The number of removals, which scans have to step over.
     pub(crate) const fn removals(&self) -> usize {
         self.totals.removals
     }
@@ -403,9 +389,8 @@ mod tests {
 
     /// Includes keys that differ only after their heads, or only in trailing zeros.
     fn key(rng: &mut SplitMix64) -> Vec<u8> {
-        let changes = str::from_utf8(QUEUE).unwrap();
-        let prefixes =
-            ["", "a/long/prefix/that/many/share/", changes, &changes[..9], &changes[..15]];
+        let long = "a/long/prefix/that/many/share/";
+        let prefixes = ["", "another/long/prefix/", long, &long[..9], &long[..15]];
         let prefix = prefixes[usize::try_from(rng.between(0, 5)).unwrap()];
         let suffix = ["", "\0", "/same/middle/1", "/same/middle/2"];
         let suffix = suffix[usize::try_from(rng.between(0, 4)).unwrap()];
@@ -442,7 +427,7 @@ mod tests {
         for (layer, model) in &clones {
             assert_eq!(layer.rows(), model.len());
             assert_eq!(layer.bytes(), model.values().map(Row::weight).sum());
-            assert_eq!(layer.removals(), model.values().filter(|row| row.slows_scans()).count());
+            assert_eq!(layer.removals(), model.values().filter(|row| row.is_removed).count());
             for _ in 0..30 {
                 let (from, end) = (key(&mut rng), key(&mut rng));
                 assert_eq!(layer.get(&from), model.get(&from));
