@@ -51,7 +51,7 @@ struct Cli {
 enum Command {
     /// Run writes or reads of etcd's API on servers that are already running
     EtcdLoad(cluster::etcd_load::LoadArgs),
-    /// Run watchers, pages or counts of etcd's API on servers that are already running
+    /// Run watchers, pages, counts or past reads of etcd's API on servers that are already running
     EtcdScenario(cluster::etcd_scenario::ScenarioArgs),
     /// Run a program that is killed when the harness ends
     #[command(hide = true)]

@@ -36,6 +36,10 @@ pub(crate) fn api(options: &Options, report: &mut Report) -> Outcome {
     row(&full, API_AND_README, Metric::Memory, "memory during those writes, MiB");
     row(&full, API, Metric::Anonymous, "the same without mapped files, MiB");
     row(&full, API_AND_README, Metric::Disk, "disk space of a member after them, MiB");
+    // Nearly two thirds of the keys have changed since then.
+    let past = Scenario::Past { keys: DEFAULT_KEYS, behind: DEFAULT_KEYS };
+    let past = turns.run(GRPC, |it, _| it.measure_scenario(past, 2))?;
+    row(&past, API, Metric::Rate, "reads per second of all keys, 10,000 revisions ago");
     let reads =
         turns.run(GRPC, |it, way| it.measure(way, Load { op: Op::Linearizable, ..writes(3) }))?;
     row(&reads, API_AND_README, Metric::Rate, "linearizable reads per second");

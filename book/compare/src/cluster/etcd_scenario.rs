@@ -1,5 +1,5 @@
-//! The `etcd-scenario` subcommand: watchers, pages or counts on any server of etcd's API. It fails if an event or a
-//! key is missing.
+//! The `etcd-scenario` subcommand: watchers, pages, counts or past reads on any server of etcd's API. It fails if an
+//! event or a key is missing.
 
 use super::etcd::{Client, Watch};
 use super::etcd_load::CONNECTIONS;
@@ -40,6 +40,8 @@ pub(crate) enum Scenario {
     Pages { keys: u32, limit: u32 },
     /// Count all KEYS keys of the load and read LIMIT of them; 0 sets `count_only`
     Count { keys: u32, limit: u32 },
+    /// Read all KEYS keys of the load in one request, as they were BEHIND revisions ago
+    Past { keys: u32, behind: u32 },
 }
 
 impl Scenario {
@@ -50,6 +52,7 @@ impl Scenario {
             }
             Self::Pages { keys, limit } => ["pages".into(), keys.to_string(), limit.to_string()],
             Self::Count { keys, limit } => ["count".into(), keys.to_string(), limit.to_string()],
+            Self::Past { keys, behind } => ["past".into(), keys.to_string(), behind.to_string()],
         }
     }
 }
@@ -179,6 +182,31 @@ async fn count(
     Ok(recorder)
 }
 
+/// Each request uses the next member.
+async fn past(
+    clients: &[Client],
+    seconds: u64,
+    keys: u32,
+    behind: u32,
+) -> Result<Recorder, AnyError> {
+    let all = || KEY_RANGE.start.into()..KEY_RANGE.end.into();
+    let newest = clients[0].clone().page(all(), 1, 0).await?.revision;
+    let revision = newest - i64::from(behind);
+    let mut recorder = Recorder::start()?;
+    for mut client in clients.iter().cloned().cycle() {
+        let sent = Instant::now();
+        let page = client.page(all(), keys, revision).await?;
+        recorder.record(1, sent.elapsed())?;
+        if page.keys != keys as usize {
+            return Err(format!("it returned {} of {keys} keys", page.keys).into());
+        }
+        if recorder.began.elapsed().as_secs() >= seconds {
+            break;
+        }
+    }
+    Ok(recorder)
+}
+
 async fn measure(args: &ScenarioArgs) -> Result<String, AnyError> {
     let (mut clients, seconds) = (Vec::new(), args.seconds);
     for endpoint in (0..CONNECTIONS).flat_map(|_| &args.endpoints) {
@@ -188,6 +216,7 @@ async fn measure(args: &ScenarioArgs) -> Result<String, AnyError> {
         Scenario::Watch { watchers, streams } => watch(&clients, seconds, watchers, streams).await,
         Scenario::Pages { keys, limit } => pages(&clients, seconds, keys, limit).await,
         Scenario::Count { keys, limit } => count(&clients, seconds, keys, limit).await,
+        Scenario::Past { keys, behind } => past(&clients, seconds, keys, behind).await,
     };
     Ok(serde_json::to_string(&recorder?.figures()?)?)
 }
