@@ -18,6 +18,7 @@ mod rebase;
 mod released_experiment;
 mod scenarios;
 mod script;
+mod stalled_leader;
 mod tape;
 
 #[global_allocator]

@@ -42,7 +42,6 @@ use super::progress::{Progress, SendContext};
 use super::read::Reads;
 use super::role::{Follower, Role, Transition};
 use super::shared::Shared;
-use super::stall::Overtaken;
 use super::transfer::Transfer;
 use crate::entries::Entries;
 use crate::event::{Event, StepDown};
@@ -89,8 +88,6 @@ pub(crate) struct Leader {
     pub(crate) transfer_retry_at: Micros,
     /// The time from appending an entry to committing it.
     pub(crate) commit_time: Stopwatch,
-    /// The evidence that another voter's disk is faster than this one.
-    pub(crate) overtaken: Option<Overtaken>,
 }
 
 // Part 1: the leader of the Raft paper.
@@ -162,7 +159,6 @@ impl Leader {
             lease: Lease::default(),
             transfer_retry_at: 0,
             commit_time: Stopwatch::default(),
-            overtaken: None,
         }
     }
 

@@ -15,6 +15,7 @@
 use super::catch_up::CatchUp;
 use super::latency::Stopwatch;
 use super::shared::Shared;
+use super::stall::Overtaken;
 use crate::entries::Entries;
 use crate::io::Effect;
 use crate::marks::Mark;
@@ -77,6 +78,8 @@ pub(crate) struct Progress {
     pub(crate) catch_up: CatchUp,
     /// The time from a heartbeat to its reply.
     pub(crate) round_trip: Stopwatch,
+    /// The evidence that the peer's disk is faster than the leader's.
+    pub(crate) overtaken_write: Option<Overtaken>,
     /// The number of consecutive rejections while entries were in flight. It is reset when
     /// `matched` advances, so a disk that is merely slow counts at most once. It stays zero while
     /// the peer is low on space, because the peer then drops entries itself and the link is not at
@@ -134,6 +137,7 @@ impl Progress {
             was_offered: false,
             catch_up: CatchUp::new(next.prev(), now),
             round_trip: Stopwatch::default(),
+            overtaken_write: None,
             missed_appends: 0,
             overtaking: VecDeque::new(),
             overdue: 0,

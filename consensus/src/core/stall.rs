@@ -92,20 +92,28 @@ impl Leader {
         let Some(write) = shared.disk.pending().front() else { return };
         let Some(end) = write.end else { return };
         let (_, membership) = shared.log.membership();
-        let is_overtaken = self
-            .peers
-            .iter()
-            .any(|(member, peer)| peer.matched.index >= end.index && membership.is_voter(*member));
-        if is_overtaken && self.overtaken.is_none_or(|known| known.seq != write.seq) {
-            let is_slower_from = write.at + STALL_FACTOR * (shared.now - write.at);
-            self.overtaken = Some(Overtaken { seq: write.seq, is_slower_from });
+        for (member, peer) in &mut self.peers {
+            let is_overtaken = peer.matched.index >= end.index && membership.is_voter(*member);
+            if is_overtaken && peer.overtaken_write.is_none_or(|known| known.seq != write.seq) {
+                let is_slower_from = write.at + STALL_FACTOR * (shared.now - write.at);
+                peer.overtaken_write = Some(Overtaken { seq: write.seq, is_slower_from });
+            }
         }
     }
 
     /// When this leader resigns, unless its oldest pending write completes first.
     pub(crate) fn resign_deadline(&self, shared: &Shared) -> Option<Micros> {
         let write = shared.disk.pending().front()?;
-        let overtaken = self.overtaken.filter(|known| known.seq == write.seq)?;
+        let (_, membership) = shared.log.membership();
+        // A member that has stopped being a voter since then cannot succeed this leader.
+        let overtaken = self
+            .peers
+            .iter()
+            .filter_map(|(member, peer)| {
+                peer.overtaken_write.filter(|_| membership.is_voter(*member))
+            })
+            .filter(|known| known.seq == write.seq)
+            .min_by_key(|known| known.is_slower_from)?;
         Some(shared.stall_deadline()?.max(overtaken.is_slower_from))
     }
 }
