@@ -46,6 +46,7 @@ pub const NOT_REQUIRED: &[&str] = &[
     "read-of-an-older-transfer",
     "repair-does-not-fit",
     "repair-refused-by-the-log",
+    "replay-overtaken-by-compaction",
     "snapshot-overtaken",
 ];
 

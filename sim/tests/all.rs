@@ -7,6 +7,7 @@
 mod campaign;
 mod catching_up;
 mod common;
+mod compaction;
 mod damage;
 mod experiments;
 mod history;

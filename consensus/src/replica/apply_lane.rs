@@ -11,7 +11,7 @@ use super::compare::COMMON_DIGEST_INTERVAL;
 use super::receive::Install;
 use super::retention::Loan;
 use crate::event::Event;
-use crate::fault::{StopReason, StoreFault};
+use crate::fault::{LogFault, StopReason, StoreFault};
 use crate::io::Input;
 use crate::job::{ApplyDone, ApplyJob, Job};
 use crate::marks::Mark;
@@ -531,6 +531,13 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if compacted && !is_install {
             // The log was reset before the job read it. The snapshot covers these entries.
             return self.mark(Mark::ApplyOvertakenByReset);
+        }
+        // The fault names the start of the log, because the core may not know of the compaction yet.
+        let lost_only_applied =
+            matches!(fault, StoreFault::Log(LogFault::Compacted { first }) if first <= next);
+        if lost_only_applied && !is_install {
+            // The store would have skipped these entries. The next job starts after them.
+            return self.mark(Mark::ReplayOvertakenByCompaction);
         }
         let awaits_repair = matches!(&fault, StoreFault::Log(it) if self.report_corruption(it));
         if awaits_repair && !is_install {
