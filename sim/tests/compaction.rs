@@ -1,6 +1,6 @@
 //! A member that starts on a full disk compacts its log immediately, up to its checkpoint.
 
-use crate::common::damage::{SECOND, write};
+use crate::common::damage::{SECOND, corrupt_entries, write};
 use crate::common::script::NAMES;
 use holdfast_consensus::job::Lane;
 use holdfast_consensus::replica::ReplicaStatus;
@@ -8,7 +8,7 @@ use holdfast_consensus::{Index, Micros};
 use holdfast_sim::profile::Setup;
 use holdfast_sim::trace::Trace;
 use holdfast_sim::world::World;
-use holdfast_sim::world::script::Script;
+use holdfast_sim::world::script::{DiskImage, Part, Script};
 
 const HOLDS: &str = "every property holds";
 const CHECKPOINT_AFTER: Micros = 5 * SECOND;
@@ -18,6 +18,7 @@ const MOMENT: Micros = 10_000;
 /// A cluster with snapshots on demand, in which one follower has lost power.
 struct Outage {
     script: Script,
+    leader: usize,
     member: usize,
     /// The member's status before the outage. Its log is complete, and continues after its checkpoint.
     before: ReplicaStatus,
@@ -46,7 +47,7 @@ impl Outage {
         assert!(before.applied.durable.index > Index(20), "{before:?}");
         assert!(before.applied.durable.index < before.commit, "{before:?}");
         script.crash(member, true);
-        Self { script, member, before }
+        Self { script, leader, member, before }
     }
 
     fn status(&self) -> ReplicaStatus {
@@ -87,4 +88,40 @@ fn compaction_during_the_replay_is_not_a_store_failure() {
     assert!(!reason.contains("the store failed"), "{reason}");
     assert_eq!(status.applied.last.index, outage.before.commit);
     assert!(outage.script.summary().marks.contains("replay-overtaken-by-compaction"));
+}
+
+#[test]
+fn member_acknowledges_once_its_corrupt_entry_is_compacted() {
+    let mut outage = Outage::start();
+    let Outage { leader, member, .. } = outage;
+    let third = (member + 1) % 3;
+    corrupt_entries(&mut outage.script, member, &[5]);
+    outage.restart_on_a_full_disk();
+    assert!(outage.status().damaged.is_some());
+    outage.script.run_for(MOMENT).expect(HOLDS);
+    assert!(outage.status().first > Index(5));
+    assert_eq!(outage.status().damaged, None);
+
+    let mut script = outage.script;
+    script.disk(member).set_budget(None);
+    script.crash(third, true);
+    script.rejoin(member);
+    script.run_until_serving().expect(HOLDS);
+    write(&mut script, leader, 23);
+    assert!(!script.summary().marks.contains("event-repaired"));
+
+    // Only the member has the last write now, and the third node lacks its store.
+    script.crash(leader, true);
+    script.crash(member, true);
+    script.restore(third, &DiskImage::default(), Part::Store);
+    script.start(member).expect(HOLDS);
+    script.start(third).expect(HOLDS);
+    script.run_until_serving().expect(HOLDS);
+    for node in [member, third] {
+        let view = script.view(node).expect("it runs");
+        for n in 0..24 {
+            let row = view.kv_get(format!("k{n}").as_bytes()).expect("readable").value;
+            assert_eq!(row.expect("it exists").value, format!("value {n}").as_bytes());
+        }
+    }
 }

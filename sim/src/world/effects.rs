@@ -2,6 +2,7 @@
 
 use super::Subject;
 use super::{Event, WorldOf};
+use crate::check::disk_images::Image;
 use crate::check::step::{Effect, RaftState};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
@@ -14,7 +15,7 @@ use holdfast_consensus::io::Persist;
 use holdfast_consensus::job::{Done, Job, LogJob, LogResult, ReplicaInput};
 use holdfast_consensus::message::{EARLY, Message};
 use holdfast_consensus::replica::Replica;
-use holdfast_consensus::traits::LogStore;
+use holdfast_consensus::traits::{LogStore, StateMachine};
 use holdfast_consensus::{Index, LogId, MemberId, Micros};
 
 /// Longest time that a process is busy.
@@ -278,6 +279,17 @@ impl<S: Subject> WorldOf<S> {
                     }
                 }
                 LogResult::Persisted { .. } => n.ground.written(),
+                // The synced bytes decide, because a power loss must not bring a corrupt entry back.
+                LogResult::Compacted { first }
+                    if n.ground.corrupt().iter().any(|it| it < first) =>
+                {
+                    if let Some(process) = n.process()
+                        && let Ok(image) = Image::of(&n.name, &n.disk)
+                    {
+                        let checkpoint = process.machine.applied().durable.index;
+                        n.ground.compacted(image.log.base().index, checkpoint);
+                    }
+                }
                 // Nothing was written. The core will retry the part of the write that it still
                 // needs.
                 LogResult::NoSpace { .. } => {
