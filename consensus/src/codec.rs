@@ -4,6 +4,7 @@
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::enc::write::SizeWriter;
 use bincode::error::EncodeError;
+use bytes::BufMut;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -49,19 +50,39 @@ pub enum CodecError {
 /// # Errors
 /// [`CodecError::Unencodable`] if the value exceeds [`DECODE_MAX_BYTES`].
 pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, CodecError> {
-    let config = limited::<DECODE_MAX_BYTES>();
-    let unencodable = |e: EncodeError| CodecError::Unencodable { what, why: e.to_string() };
-    // Computing the size first is cheaper than growing the vector repeatedly.
+    let mut bytes = Vec::with_capacity(encoded_len(what, value)?);
+    append(what, value, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// The length of a value's encoding. It fails for a value that would be too large to decode.
+pub(crate) fn encoded_len<T: Serialize>(
+    what: &'static str,
+    value: &T,
+) -> Result<usize, CodecError> {
     let mut size = SizeWriter::default();
-    bincode::serde::encode_into_writer(value, &mut size, config).map_err(unencodable)?;
-    // bincode applies its limit only when decoding. Never encode a value that cannot be decoded.
+    bincode::serde::encode_into_writer(value, &mut size, limited::<DECODE_MAX_BYTES>())
+        .map_err(|e| unencodable(what, &e))?;
     if size.bytes_written > DECODE_MAX_BYTES {
         let why = format!("{} bytes, at most {DECODE_MAX_BYTES}", size.bytes_written);
         return Err(CodecError::Unencodable { what, why });
     }
-    let mut bytes = Vec::with_capacity(size.bytes_written);
-    bincode::serde::encode_into_std_write(value, &mut bytes, config).map_err(unencodable)?;
-    Ok(bytes)
+    Ok(size.bytes_written)
+}
+
+/// Appends the encoding of a value that [`encoded_len`] has accepted.
+pub(crate) fn append<T: Serialize>(
+    what: &'static str,
+    value: &T,
+    out: &mut impl BufMut,
+) -> Result<(), CodecError> {
+    bincode::serde::encode_into_std_write(value, &mut out.writer(), limited::<DECODE_MAX_BYTES>())
+        .map(drop)
+        .map_err(|e| unencodable(what, &e))
+}
+
+fn unencodable(what: &'static str, error: &EncodeError) -> CodecError {
+    CodecError::Unencodable { what, why: error.to_string() }
 }
 
 /// Decodes a value and checks that every byte was consumed. `what` names it in errors.

@@ -173,11 +173,12 @@ impl<'txn> Rows<'txn> {
     }
 
     /// Writes a row of the `kv` table whose current content the caller has read. This saves a search.
-    pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
-        self.update_flags(key);
-        self.insert(TableId::Kv, key, new);
-        old.into_iter().for_each(|old| self.subtract(TableId::Kv, measure(TableId::Kv, key, old)));
-        self.count_change(TableId::Kv, key);
+    pub(crate) fn replace(&mut self, old: Option<&Row>, new: Row) {
+        self.update_flags(new.key());
+        self.count_new(TableId::Kv, new.key(), measure_row(&new).unwrap_or_default());
+        old.and_then(measure_row).into_iter().for_each(|old| self.subtract(TableId::Kv, old));
+        self.count_change(TableId::Kv, new.key());
+        self.written.insert(new);
     }
 
     /// Writes an encoded record that is known not to exist. It does not count as a change of any key.
@@ -289,8 +290,8 @@ impl<'txn> Rows<'txn> {
         key: &[u8],
         written: Option<&Row>,
     ) -> Result<Option<(u128, i64)>, StoreFault> {
-        match written.map(Cow::Borrowed).or_else(|| self.before.in_memory(key)) {
-            Some(row) => Ok(row.value().map(|value| (row.hash(), size(key, value)))),
+        match written.map(Cow::Borrowed).or_else(|| self.before.in_memory(Draft::EMPTY, key)) {
+            Some(row) => Ok(measure_row(&row)),
             None => self.before.base.get(key, |value| measure(table, key, value)),
         }
     }
@@ -419,6 +420,11 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 /// The hash of a record, and its size in bytes.
 pub(crate) fn measure(table: TableId, key: &[u8], value: &[u8]) -> (u128, i64) {
     (record_hash(table as u8, &key[1..], value), size(key, value))
+}
+
+/// The same for a row that has its hash. `None` for a removal.
+fn measure_row(row: &Row) -> Option<(u128, i64)> {
+    row.value().map(|value| (row.hash(), size(row.key(), value)))
 }
 
 pub(crate) const fn size(key: &[u8], value: &[u8]) -> i64 {

@@ -44,7 +44,8 @@ pub(super) fn put(
     ttl::clear(rows, header, key)?;
     rows.touched.on_key_command(key);
     if rows.history.records(key) {
-        return recorder::put(rows, (key, &value, 0), rows.source().row(key)?, index);
+        let current = rows.source().row(key)?;
+        return recorder::put(rows, (key, &value, 0), current.as_ref(), index);
     }
     rows.put(&records::key(TableId::Kv, key), &KvValue { modified: index, value })
 }

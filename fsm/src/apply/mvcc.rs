@@ -3,8 +3,8 @@
 use super::{ApplyContext, keys};
 use crate::command::Envelope;
 use crate::mvcc::{
-    self, Abort, KeyValue, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection,
-    SkipRevisions, Txn, TxnResult, Write, recorder, trim,
+    self, Abort, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection, SkipRevisions,
+    Txn, TxnResult, Write, recorder, trim,
 };
 use crate::ttl;
 use holdfast_consensus::fault::StoreFault;
@@ -75,13 +75,17 @@ fn transact(context: &mut ApplyContext<'_, '_>, txn: &Txn) -> Result<TxnResult, 
     for write in writes {
         match write {
             Write::Delete(key) => drop(keys::delete(rows, header, &key)?),
-            Write::Put { record: KeyValue { key, value, lease, .. }, replaced, keeps_ttl } => {
-                let expires_at = if keeps_ttl { ttl::get(rows, &key)? } else { None };
+            Write::Put(write) => {
+                let key = &write.put.key[..];
+                let keeps_ttl = write.put.lease.is_none();
+                let expires_at = if keeps_ttl { ttl::get(rows, key)? } else { None };
                 match expires_at {
-                    Some(time) => ttl::set(rows, header, (&key, index), time)?,
-                    None => ttl::clear(rows, header, &key)?,
+                    Some(time) => ttl::set(rows, header, (key, index), time)?,
+                    None => ttl::clear(rows, header, key)?,
                 }
-                recorder::put(rows, (&key, &value, lease), replaced, index)?;
+                let version = write.version(index)?;
+                let written = (key, version.value, version.lease);
+                recorder::put(rows, written, write.replaced.as_ref(), index)?;
             }
         }
     }

@@ -11,22 +11,39 @@ use super::{
     LeaseId, Op, OpResult, Operand, Put, PutResult, Range, RangeResult, ReadLimits, Rejection,
     Relation, Txn, TxnResult,
 };
+use crate::storage::overlay::Row;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A change that a transaction makes. No two have the same key.
-pub(crate) enum Write {
-    Put { record: KeyValue, replaced: Option<Bytes>, keeps_ttl: bool },
+pub(crate) enum Write<'t> {
+    Put(PutWrite<'t>),
     Delete(Bytes),
 }
 
+pub(crate) struct PutWrite<'t> {
+    pub(crate) put: &'t Put,
+    pub(crate) replaced: Option<Row>,
+}
+
+impl PutWrite<'_> {
+    /// The version that it creates in the entry `index`. A put without a value or a lease keeps that of the key.
+    pub(crate) fn version(&self, index: u64) -> Result<Version<'_>, Abort> {
+        let previous = Version::of(self.replaced.as_ref())?;
+        let value = self.put.value.as_deref().or(previous.map(|it| it.value));
+        let lease = self.put.lease.or(previous.map(|it| it.lease));
+        let written = value.zip(lease).ok_or(Rejection::KeyNotFound)?;
+        Ok(Version::after(previous, ChangeId { revision: index, position: 0 }, written))
+    }
+}
+
 /// Evaluates a valid transaction. Its writes would get the revision `index`.
-pub(crate) fn evaluate(
+pub(crate) fn evaluate<'t>(
     source: Source<'_>,
     head: Head,
-    (txn, index): (&Txn, u64),
+    (txn, index): (&'t Txn, u64),
     limits: ReadLimits,
-) -> Result<(TxnResult, Vec<Write>), Abort> {
+) -> Result<(TxnResult, Vec<Write<'t>>), Abort> {
     let budget = Budget { used: 0, max: limits.rows };
     let pending = Pending { response_max: limits.bytes, ..Pending::default() };
     let mut evaluator = Evaluator { source, head, index, budget, pending, response: None };
@@ -49,10 +66,13 @@ pub(super) fn evaluate_read(
 
 /// The effects of the operations so far.
 #[derive(Default)]
-struct Pending {
-    writes: Vec<Write>,
+struct Pending<'t> {
+    writes: Vec<Write<'t>>,
+    /// The number of writes that [`Self::index_writes`] has seen.
+    indexed: usize,
+    /// The keys of those writes.
     written: BTreeSet<Bytes>,
-    /// The positions of the puts in `writes`.
+    /// The positions of the puts among those writes.
     puts: Vec<usize>,
     replaced_bytes: u64,
     /// How many keys and bytes each lease gains.
@@ -61,7 +81,22 @@ struct Pending {
     response_max: usize,
 }
 
-impl Pending {
+impl<'t> Pending<'t> {
+    /// Only an operation on a range needs the earlier writes by key, so a lone put does not pay for that.
+    fn index_writes(&mut self) {
+        for (at, write) in self.writes.iter().enumerate().skip(self.indexed) {
+            let key = match write {
+                Write::Put(write) => {
+                    self.puts.push(at);
+                    &write.put.key
+                }
+                Write::Delete(key) => key,
+            };
+            self.written.insert(key.clone());
+        }
+        self.indexed = self.writes.len();
+    }
+
     /// Checks that this many more bytes fit into the response.
     const fn check_response(&self, bytes: usize) -> Result<(), Rejection> {
         match self.response_bytes + bytes > self.response_max {
@@ -78,46 +113,42 @@ impl Pending {
         }
     }
 
-    /// Adds a write, and returns the record that it replaces if that is wanted.
-    fn push(
+    /// Counts the write of a key before it is added, and returns the record that it replaces if that is wanted.
+    fn admit(
         &mut self,
-        write: Write,
+        key: &Bytes,
         previous: Option<Version<'_>>,
         return_previous: bool,
     ) -> Result<Option<KeyValue>, Rejection> {
-        let (Write::Put { record: KeyValue { key, .. }, .. } | Write::Delete(key)) = &write;
-        let key = key.clone();
-        self.writes.push(write);
-        self.written.insert(key.clone());
         if let Some(previous) = previous {
-            self.replaced_bytes += previous.size(&key);
-            self.count_for_lease(&key, previous, -1);
+            self.replaced_bytes += previous.size(key);
+            self.count_for_lease(key, previous, -1);
         }
-        if self.writes.len() > CHANGED_KEYS_MAX || self.replaced_bytes > CHANGED_BYTES_MAX as u64 {
+        if self.writes.len() >= CHANGED_KEYS_MAX || self.replaced_bytes > CHANGED_BYTES_MAX as u64 {
             return Err(Rejection::TooManyChanges);
         }
-        let previous = previous.filter(|_| return_previous).map(|it| it.to_record(key));
+        let previous = previous.filter(|_| return_previous).map(|it| it.to_record(key.clone()));
         self.response_bytes += previous.as_ref().map_or(0, KeyValue::size);
         self.check_response(0).map(|()| previous)
     }
 }
 
-struct Evaluator<'a> {
+struct Evaluator<'a, 't> {
     source: Source<'a>,
     head: Head,
     index: u64,
     budget: Budget,
-    pending: Pending,
+    pending: Pending<'t>,
     /// Reads the ranges of a transaction that is not in the log.
     response: Option<&'a mut Response>,
 }
 
-impl Evaluator<'_> {
+impl<'t> Evaluator<'_, 't> {
     const fn revision(&self) -> u64 {
         if self.pending.writes.is_empty() { self.head.revision } else { self.index }
     }
 
-    fn txn(&mut self, txn: &Txn) -> Result<TxnResult, Abort> {
+    fn txn(&mut self, txn: &'t Txn) -> Result<TxnResult, Abort> {
         let mut succeeded = true;
         for comparison in &txn.compare {
             succeeded = succeeded && self.holds(comparison)?;
@@ -157,7 +188,9 @@ impl Evaluator<'_> {
             let result = response.range(self.source, (range, past), &mut self.budget)?;
             return Ok(RangeResult { revision: self.head.revision, ..result });
         }
-        let (pending, is_current) = (&self.pending, range.revision.is_none());
+        self.pending.index_writes();
+        let pending = &self.pending;
+        let is_current = range.revision.is_none();
         let mut selection = Selection::new(range, usize::MAX);
         let mut offer = |key: &[u8], version: Version<'_>| {
             selection.offer(key, version, 0);
@@ -167,49 +200,44 @@ impl Evaluator<'_> {
             if is_current && pending.written.contains(key) { Ok(()) } else { offer(key, version) }
         })?;
         for at in pending.puts.iter().filter(|_| is_current) {
-            if let Write::Put { record, .. } = &pending.writes[*at]
-                && range.keys.contains(&record.key)
+            if let Write::Put(write) = &pending.writes[*at]
+                && range.keys.contains(&write.put.key)
             {
-                let KeyValue { ref key, ref value, created, version: number, lease, .. } = *record;
-                let id = ChangeId { revision: self.index, position: 0 };
-                self.budget.spend(value)?;
-                offer(key, Version { id, value, created, number, lease })?;
+                let version = write.version(self.index)?;
+                self.budget.spend(version.value)?;
+                offer(&write.put.key, version)?;
             }
         }
         self.pending.response_bytes += selection.bytes;
         Ok(selection.finish(self.revision(), |key| self.source.value(key))?)
     }
 
-    fn put(&mut self, put: &Put) -> Result<PutResult, Abort> {
-        let row = self.source.row(&put.key)?;
-        let previous = row.as_deref().map(Version::decode).transpose()?;
-        let kept_value = || previous.map(|it| Bytes::copy_from_slice(it.value));
-        let value = put.value.clone().or_else(kept_value).ok_or(Rejection::KeyNotFound)?;
-        let lease = put.lease.or(previous.map(|it| it.lease)).ok_or(Rejection::KeyNotFound)?;
-        if lease != 0 && self.source.lease(lease)?.is_none() {
+    fn put(&mut self, put: &'t Put) -> Result<PutResult, Abort> {
+        let write = PutWrite { put, replaced: self.source.row(&put.key)? };
+        let next = write.version(self.index)?;
+        if next.lease != 0 && self.source.lease(next.lease)?.is_none() {
             return Err(Rejection::LeaseNotFound.into());
         }
-        let id = ChangeId { revision: self.index, position: 0 };
-        let next = Version::after(previous, id, (&value, lease));
         self.pending.count_for_lease(&put.key, next, 1);
-        let (key, created, version) = (put.key.clone(), next.created, next.number);
-        let record = KeyValue { key, value, created, modified: self.index, version, lease };
-        let write = Write::Put { record, replaced: row.clone(), keeps_ttl: put.lease.is_none() };
-        self.pending.puts.push(self.pending.writes.len());
-        let previous = self.pending.push(write, previous, put.return_previous)?;
+        let previous = Version::of(write.replaced.as_ref())?;
+        let previous = self.pending.admit(&put.key, previous, put.return_previous)?;
+        self.pending.writes.push(Write::Put(write));
         Ok(PutResult { revision: self.index, previous })
     }
 
     fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
-        let (pending, mut result) = (&mut self.pending, DeleteResult::default());
+        self.pending.index_writes();
+        let pending = &mut self.pending;
+        let mut result = DeleteResult::default();
         self.source.versions(&delete.keys, None, &mut self.budget, &mut |key, version| {
             if !pending.written.contains(key) {
-                let write = Write::Delete(Bytes::copy_from_slice(key));
-                result.previous.extend(pending.push(
-                    write,
+                let key = Bytes::copy_from_slice(key);
+                result.previous.extend(pending.admit(
+                    &key,
                     Some(version),
                     delete.return_previous,
                 )?);
+                pending.writes.push(Write::Delete(key));
                 result.deleted += 1;
             }
             Ok(())

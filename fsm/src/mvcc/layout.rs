@@ -20,6 +20,7 @@
 
 use super::{KeyValue, LeaseId, PREFIX, corrupt};
 use crate::records::TableId;
+use crate::storage::overlay::Row;
 use crate::storage::queue;
 use bytes::{Buf, BufMut, Bytes};
 use holdfast_consensus::fault::StoreFault;
@@ -133,21 +134,18 @@ impl ChangeId {
     }
 }
 
-/// The start of a row whose value has `length` bytes.
-fn begin_row(modified: u64, length: usize) -> Vec<u8> {
-    let mut row = Vec::with_capacity(ROW_HEAD + length + TAIL);
-    put_row_head(&mut row, modified, length);
-    row
-}
-
-fn put_row_head(out: &mut Vec<u8>, modified: u64, length: usize) {
+/// Writes the start of a row whose value has `length` bytes.
+fn put_row_head(out: &mut impl BufMut, modified: u64, length: usize) {
     out.put_u64_le(modified);
     out.put_u64_le(length as u64);
 }
 
 pub(crate) fn encode<T: Serialize>(record: &T) -> Vec<u8> {
     let value = codec::encode("history row", record).expect("it has a few numbers");
-    [begin_row(0, value.len()), value].concat()
+    let mut row = Vec::with_capacity(ROW_HEAD + value.len());
+    put_row_head(&mut row, 0, value.len());
+    row.put_slice(&value);
+    row
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T, StoreFault> {
@@ -177,18 +175,37 @@ impl<'a> Version<'a> {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut row = begin_row(self.id.revision, self.value.len());
+        let mut row = Vec::with_capacity(self.encoded_len());
+        self.put(&mut row);
+        row
+    }
+
+    /// The record of this key.
+    pub(crate) fn to_row(self, key: &[u8]) -> Row {
+        Row::encode(TableId::Kv as u8, key, self.encoded_len(), |mut value| self.put(&mut value))
+    }
+
+    const fn encoded_len(&self) -> usize {
+        ROW_HEAD + self.value.len() + TAIL
+    }
+
+    fn put(&self, row: &mut impl BufMut) {
+        put_row_head(row, self.id.revision, self.value.len());
         row.put_slice(self.value);
         row.put_u64_le(self.created);
         row.put_u64_le(self.number);
         row.put_i64_le(self.lease);
         row.put_u32_le(self.id.position);
-        row
     }
 
     pub(crate) fn decode(row: &'a [u8]) -> Result<Self, StoreFault> {
         let malformed = || StoreFault::Untrusted("a kv record has the wrong length".to_owned());
         Self::parse(row).ok_or_else(malformed)
+    }
+
+    /// The version in a key's row, if the key exists.
+    pub(crate) fn of(row: Option<&'a Row>) -> Result<Option<Self>, StoreFault> {
+        row.and_then(Row::value).map(Self::decode).transpose()
     }
 
     fn parse(mut row: &'a [u8]) -> Option<Self> {

@@ -9,7 +9,7 @@ use crate::header::Header;
 use crate::records::{self, TableId};
 use crate::rows::Rows;
 use crate::rules::KV_RESERVED;
-use bytes::Bytes;
+use crate::storage::overlay::Row;
 use holdfast_command::transaction;
 use holdfast_consensus::Entry;
 use holdfast_consensus::fault::StoreFault;
@@ -25,9 +25,16 @@ pub(crate) struct Recorder {
 }
 
 struct Pending {
-    key: Vec<u8>,
-    before: Option<Bytes>,
-    after: Option<Vec<u8>>,
+    before: Option<Row>,
+    /// The newest record or the removal.
+    after: Row,
+}
+
+impl Pending {
+    /// The key without the number of its table.
+    fn key(&self) -> &[u8] {
+        &self.after.key()[1..]
+    }
 }
 
 impl Recorder {
@@ -45,14 +52,21 @@ impl Recorder {
         self.is_on() && key.starts_with(PREFIX)
     }
 
-    /// The position of a key's change in the current entry. `current` is its row now.
-    fn position(&mut self, key: &[u8], current: Option<Bytes>) -> usize {
+    /// The position of a key's change in the current entry, and the key's row before that entry. `current` is its row now.
+    fn position(&self, key: &[u8], current: Option<&Row>) -> (usize, Option<Row>) {
         // Only a `Transaction` can write a key twice.
         let mut earlier = self.pending.iter().take(transaction::PARTS_MAX);
-        earlier.position(|change| change.key == key).unwrap_or_else(|| {
-            self.pending.push(Pending { key: key.to_vec(), before: current, after: None });
-            self.pending.len() - 1
-        })
+        match earlier.position(|change| change.key() == key) {
+            Some(position) => (position, self.pending[position].before.clone()),
+            None => (self.pending.len(), current.cloned()),
+        }
+    }
+
+    fn set(&mut self, position: usize, change: Pending) {
+        match self.pending.get_mut(position) {
+            Some(earlier) => *earlier = change,
+            None => self.pending.push(change),
+        }
     }
 }
 
@@ -102,24 +116,23 @@ fn change_id(revision: u64, position: usize) -> ChangeId {
 pub(crate) fn put(
     rows: &mut Rows<'_>,
     (key, value, lease): (&[u8], &[u8], LeaseId),
-    current: Option<Bytes>,
+    current: Option<&Row>,
     index: u64,
 ) -> Result<(), StoreFault> {
-    let position = rows.history.position(key, current.clone());
-    let before = rows.history.pending[position].before.as_deref();
-    let before = before.map(Version::decode).transpose()?;
-    let row = Version::after(before, change_id(index, position), (value, lease)).encode();
-    rows.replace(&records::key(TableId::Kv, key), current.as_deref(), &row);
-    rows.history.pending[position].after = Some(row);
+    let (position, before) = rows.history.position(key, current);
+    let previous = Version::of(before.as_ref())?;
+    let after = Version::after(previous, change_id(index, position), (value, lease)).to_row(key);
+    rows.replace(current, after.clone());
+    rows.history.set(position, Pending { before, after });
     Ok(())
 }
 
 /// Returns true if the key existed.
 pub(crate) fn delete(rows: &mut Rows<'_>, key: &[u8]) -> Result<bool, StoreFault> {
     let Some(current) = rows.source().row(key)? else { return Ok(false) };
-    let position = rows.history.position(key, Some(current));
-    rows.history.pending[position].after = None;
-    rows.remove_raw(TableId::Kv, &records::key(TableId::Kv, key))
+    let (position, before) = rows.history.position(key, Some(&current));
+    rows.history.set(position, Pending { before, after: Row::new(current.key(), None) });
+    rows.remove_raw(TableId::Kv, current.key())
 }
 
 /// Appends the changes of an entry, and updates deletion markers and leases.
@@ -128,10 +141,12 @@ pub(crate) fn end_entry(rows: &mut Rows<'_>, entry: &Entry) -> Result<(), StoreF
         return Ok(());
     }
     let mut pending = std::mem::take(&mut rows.history.pending);
-    for (position, Pending { key, before, after }) in pending.drain(..).enumerate() {
-        let (before, after) = (before.as_deref(), after.as_deref());
+    for (position, change) in pending.drain(..).enumerate() {
+        let key = change.key();
+        let before = change.before.as_ref().and_then(Row::value);
+        let after = change.after.value();
         let id = change_id(entry.id.index.0, position);
-        let marker = || Section::Deleted.key(&key, &[]);
+        let marker = || Section::Deleted.key(key, &[]);
         let mut deletion = None;
         match (before, after) {
             (None, None) => continue,
@@ -142,8 +157,8 @@ pub(crate) fn end_entry(rows: &mut Rows<'_>, entry: &Entry) -> Result<(), StoreF
         if deletion.is_some() {
             rows.remove_internal(&marker())?;
         }
-        leases::update(rows, &key, (before, after))?;
-        rows.append_change(id, &Change { time: entry.time, key: &key, before, after, deletion })?;
+        leases::update(rows, key, (before, after))?;
+        rows.append_change(id, &Change { time: entry.time, key, before, after, deletion })?;
     }
     rows.history.pending = pending;
     Ok(())

@@ -186,8 +186,8 @@ impl<'a> Source<'a> {
     }
 
     /// The current row of a key.
-    pub(crate) fn row(self, key: &[u8]) -> Result<Option<Bytes>, StoreFault> {
-        self.with(&records::key(TableId::Kv, key), Bytes::copy_from_slice)
+    pub(crate) fn row(self, key: &[u8]) -> Result<Option<Row>, StoreFault> {
+        self.reader.record(self.newer, &records::key(TableId::Kv, key))
     }
 
     /// The current value of a key that exists.

@@ -129,9 +129,10 @@ impl<M> Deref for State<M> {
 
 impl<M> State<M> {
     /// The row of a key of the map, if it can be found without reading the file.
-    pub(crate) fn in_memory(&self, key: &[u8]) -> Option<Cow<'_, Row>> {
+    pub(crate) fn in_memory<'a>(&'a self, newer: &'a Draft, key: &[u8]) -> Option<Cow<'a, Row>> {
+        let cached = || self.cache.get(key, self.number).map(Cow::Owned);
         let changed = || self.active.get(key).or_else(|| self.frozen.get(key)).map(Cow::Borrowed);
-        self.cache.get(key, self.number).map(Cow::Owned).or_else(changed)
+        newer.layer().get(key).map(Cow::Borrowed).or_else(cached).or_else(changed)
     }
 
     /// Passes the encoded record under a full key to `take`.
@@ -153,18 +154,28 @@ impl<M> State<M> {
         if let Some(id) = queue::id_of(key).filter(|id| self.extent_with(newer).contains(*id)) {
             return self.with_queued(newer, id, take);
         }
-        match newer.layer().get(key).map(Cow::Borrowed).or_else(|| self.in_memory(key)) {
+        match self.in_memory(newer, key) {
             Some(row) => Ok(row.value().map(take)),
             None if file_access::is_caching() => Ok(self.load(key)?.value().map(take)),
             None => self.base.get(key, take),
         }
     }
 
-    /// Reads a row from the file, and caches it or its absence.
+    /// The record of a key of the map, with its hash. One that is in memory is shared, and not copied.
+    pub(crate) fn record(&self, newer: &Draft, key: &[u8]) -> Result<Option<Row>, StoreFault> {
+        let row = self
+            .in_memory(newer, key)
+            .map_or_else(|| self.load(key), |row| Ok(row.into_owned()))?;
+        Ok(Some(row).filter(|row| !row.is_removed()))
+    }
+
+    /// Reads a row from the file. A thread that fills the cache adds it or its absence.
     fn load(&self, key: &[u8]) -> Result<Row, StoreFault> {
         let record = |value: &[u8]| Row::record(key, value, record_hash(key[0], &key[1..], value));
         let row = self.base.get(key, record)?.unwrap_or_else(|| Row::new(key, None));
-        self.cache.fill(&row, self.number);
+        if file_access::is_caching() {
+            self.cache.fill(&row, self.number);
+        }
         Ok(row)
     }
 

@@ -3,6 +3,7 @@
 //! Applying an entry is mostly a search here, with cold caches. Each level therefore keeps the leading bytes of its keys
 //! as integers side by side, and a search reads a whole key only to break a tie.
 
+use crate::digest::record_hash;
 use std::sync::Arc;
 
 /// Takes one allocation for all but the largest rows. Collecting zeros would too, but is slow without optimisation.
@@ -43,6 +44,27 @@ impl Row {
         parts[..HASH_BYTES].copy_from_slice(&hash.to_le_bytes());
         parts[HASH_BYTES..key_end].copy_from_slice(key);
         parts[key_end..].copy_from_slice(value);
+        Self::of_bytes(bytes, key_end)
+    }
+
+    /// A record of a table, whose value of this length `encode` writes. It saves assembling the key and the value first.
+    pub(crate) fn encode(
+        table: u8,
+        key: &[u8],
+        length: usize,
+        encode: impl FnOnce(&mut [u8]),
+    ) -> Self {
+        let key_end = HASH_BYTES + 1 + key.len();
+        let mut bytes = zeroed(key_end + length);
+        let (head, value) = Arc::make_mut(&mut bytes).split_at_mut(key_end);
+        encode(value);
+        head[..HASH_BYTES].copy_from_slice(&record_hash(table, key, value).to_le_bytes());
+        head[HASH_BYTES] = table;
+        head[HASH_BYTES + 1..].copy_from_slice(key);
+        Self::of_bytes(bytes, key_end)
+    }
+
+    fn of_bytes(bytes: Arc<[u8]>, key_end: usize) -> Self {
         let key_end = u32::try_from(key_end).expect("a key is shorter than its entry");
         Self { bytes, key_end, is_removed: false }
     }
