@@ -113,9 +113,14 @@ impl Cluster {
         Self::configured(dir, "snapshot_entries = 100")
     }
 
-    /// Bootstraps three nodes that write snapshots on demand, and keep no log that nobody needs.
+    /// Like [`Self::over`], for nodes that write snapshots on demand, and keep no log that nobody needs.
+    pub(crate) fn on_demand(dir: &Path) -> Self {
+        Self::configured(dir, "kept_entries = 1")
+    }
+
+    /// Bootstraps three nodes with the configuration of [`Self::on_demand`].
     pub(crate) fn without_snapshots(dir: &Path) -> Self {
-        let mut cluster = Self::configured(dir, "kept_entries = 1");
+        let mut cluster = Self::on_demand(dir);
         (0..3).for_each(|node| _ = cluster.start(node, binary(), &["--cluster-state", "new"]));
         cluster.all_ready();
         cluster

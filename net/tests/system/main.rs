@@ -43,6 +43,7 @@ mod log_size;
 mod member_states;
 mod members;
 mod mixed;
+mod mixed_history;
 mod monitoring;
 mod older_builds;
 mod page;

@@ -57,7 +57,7 @@ pub(crate) fn start_configured(cluster: &mut Cluster, nodes: &[u16]) {
 }
 
 /// The directory of a topic's only partition.
-fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
+pub(crate) fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
     let entries = fs::read_dir(data.join("data/topics")).expect("a directory");
     let mut paths = entries.map(|entry| entry.expect("an entry").path());
     paths.find(|path| path.to_string_lossy().ends_with(&format!("-{topic}")))
