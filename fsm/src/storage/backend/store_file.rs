@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// A checkpoint syncs the file whenever this many bytes are unsynced. The log shares the disk, and would otherwise wait for the
 /// sync of a whole checkpoint.
-const UNSYNCED_MAX: u64 = 4 << 20;
+const UNSYNCED_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 enum Op<B> {
