@@ -249,12 +249,17 @@ impl<'txn> Rows<'txn> {
     }
 
     /// Removes the oldest change from the history. The caller has [measured](measure) it.
-    pub(crate) fn remove_change(&mut self, id: ChangeId, old: (u128, i64)) {
+    pub(crate) fn remove_change(
+        &mut self,
+        id: ChangeId,
+        old: (u128, i64),
+    ) -> Result<(), StoreFault> {
         let key = id.key();
         self.journal.iter_mut().for_each(|journal| journal.push(key.to_vec()));
-        self.written.remove(&key, old.1.cast_unsigned());
+        self.written.remove(&key, old.1.cast_unsigned())?;
         self.subtract(TableId::Kv, old);
         self.history.head.rows -= 1;
+        Ok(())
     }
 
     /// Removes a record; true if there was one.

@@ -109,6 +109,8 @@ pub(crate) struct Backlog {
     pub(crate) active: usize,
     /// The removals among those changes.
     pub(crate) removals: usize,
+    /// Bytes of the queue that the next checkpoint has to delete.
+    pub(crate) trimmed: u64,
     /// Bytes that the checkpoint in progress has yet to write.
     pub(crate) frozen: usize,
     /// Rows in both layers.
@@ -135,7 +137,8 @@ impl<M: Meta> Engine<M> {
         let notes_from = (!base.has_idle_table()?).then_some(next);
         let (active, frozen, cache, number, gaps, flush, pacer, density) = Default::default();
         let queue = base.extent()?;
-        let state = State { meta, active, frozen, queue, base, cache, number, notes_from };
+        let state =
+            State { meta, active, frozen, queue, trimmed: 0, base, cache, number, notes_from };
         let (state, limits) = (RwLock::new(Arc::new(state)), Mutex::new(limits));
         Ok(Self {
             state,
@@ -219,11 +222,12 @@ impl<M: Meta> Engine<M> {
     }
 
     pub(crate) fn backlog(&self) -> Backlog {
-        let State { active, frozen, .. } =
+        let State { active, frozen, trimmed, .. } =
             &**self.state.read().unwrap_or_else(PoisonError::into_inner);
         Backlog {
             active: active.bytes(),
             removals: active.removals(),
+            trimmed: *trimmed,
             frozen: frozen.bytes(),
             rows: active.rows() + frozen.rows(),
             cost: active.cost() + frozen.cost(),
@@ -246,6 +250,7 @@ impl<M: Meta> Engine<M> {
 
     /// Makes these changes visible, together with the effect of `then`. There must be only one writer.
     pub(crate) fn write_layer(&self, draft: Draft, then: impl FnOnce(&mut M, &Layer)) {
+        let trimmed = draft.trimmed();
         let (layer, queue) = draft.finish();
         let limits = self.limits();
         let (mut cache, number) = {
@@ -261,6 +266,7 @@ impl<M: Meta> Engine<M> {
             std::mem::swap(&mut state.cache, &mut cache);
             state.number = number;
             state.queue = queue;
+            state.trimmed += trimmed;
             then(&mut state.meta, &layer);
             let (before, bytes) = (state.active.cost(), layer.bytes() as u64);
             Arc::make_mut(&mut state.active).absorb(layer);

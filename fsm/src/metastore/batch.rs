@@ -11,8 +11,8 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Index};
 
-/// With history on, a transaction takes no further entry after it has written this many bytes.
-const WRITTEN_MAX: usize = 8 << 20;
+/// With history on, a transaction takes no further entry after it has written or trimmed this many bytes.
+const WRITTEN_MAX: u64 = 8 << 20;
 
 /// The results of one transaction.
 pub(super) struct Batch {
@@ -38,11 +38,10 @@ pub(super) fn apply_batch(
     let (mut notices, mut changes) = (Vec::new(), 0);
     recorder::begin_batch(rows, header)?;
     for entry in entries {
-        let is_large = rows.history.is_on() && rows.source().newer.bytes() >= WRITTEN_MAX;
-        if response_bytes >= RESPONSE_BYTES_MAX
-            || is_large
-            || rows.source().newer.cost() >= cost_max
-        {
+        let draft = rows.source().newer;
+        let is_large =
+            rows.history.is_on() && draft.bytes() as u64 + draft.trimmed() >= WRITTEN_MAX;
+        if response_bytes >= RESPONSE_BYTES_MAX || is_large || draft.cost() >= cost_max {
             break;
         }
         if let Some(answer) = apply::entry(rows, header, entry)? {

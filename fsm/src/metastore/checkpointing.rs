@@ -11,6 +11,7 @@
 //! | size of the applied entries | 64 MiB, or 8 MiB for streams | more as more rows change, up to 256 MiB |
 //! | changes in the overlay | at most 3/4 of its limit | 3/4 of its limit |
 //! | removed rows | 12,288 | 12,288 |
+//! | trimmed history | the overlay's limit | the overlay's limit |
 //!
 //! With 100,000 rows or more, a checkpoint rewrites a page for nearly every change. Waiting longer
 //! lets more changes share a page, which saves writes. The longer wait ends after 750,000 entries,
@@ -166,7 +167,9 @@ impl<D: Disk> Metastore<D> {
         let limits = Limits::of(shares, rows).replacing(store.limits(), backlog.bytes());
         store.set_limits(limits);
         let since = self.checkpointing.in_progress.unwrap_or(self.durable);
-        let is_large = backlog.active > limits.checkpoint || backlog.removals > limits.removals;
+        let is_large = backlog.active > limits.checkpoint
+            || backlog.removals > limits.removals
+            || backlog.trimmed > limits.max as u64;
         let is_due = is_large || self.compacting.is_copying();
         let wait = limits.checkpoint_wait(backlog.rows, last.index.0 - since.index.0);
         self.slot

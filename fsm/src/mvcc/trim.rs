@@ -43,7 +43,7 @@ pub(crate) fn trim(rows: &mut Rows<'_>, keep: Retention, now: Micros) -> Result<
     resume::record_trim(rows, head, deletions)?;
     rows.history.head = head;
     for Candidate { id, marker, bytes, hash, .. } in removed {
-        rows.remove_change(id, (hash, bytes.cast_signed()));
+        rows.remove_change(id, (hash, bytes.cast_signed()))?;
         if let Some(marker) = marker
             && rows.source().get(&marker)? == Some(id)
         {

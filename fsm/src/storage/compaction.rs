@@ -152,7 +152,7 @@ impl<M: Meta> StoreCopy<M> {
             match (old, value) {
                 (None, None) => {}
                 (None, Some(value)) => draft.add(key, value, new_hash)?,
-                (Some((_, bytes)), None) => draft.remove(key, bytes as u64),
+                (Some((_, bytes)), None) => draft.remove(key, bytes as u64)?,
                 (Some(_), Some(value)) => drop(draft.insert(Row::record(key, value, new_hash))),
             }
             let old_hash = old.map_or(0, |(hash, _)| hash);

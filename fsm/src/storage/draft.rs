@@ -5,6 +5,10 @@ use super::queue::chunk::{self, Chunk, Packer};
 use super::queue::{self, Extent, Id};
 use holdfast_consensus::fault::StoreFault;
 
+fn disorder() -> StoreFault {
+    StoreFault::Untrusted("the changes of its revision history are out of order".to_owned())
+}
+
 #[derive(Debug)]
 pub(crate) struct Draft {
     layer: Layer,
@@ -12,15 +16,17 @@ pub(crate) struct Draft {
     open: Packer,
     /// The queue after these changes. Only [`Draft::EMPTY`] has none.
     extent: Option<Extent>,
+    /// The size of the rows that were removed from the queue.
+    trimmed: u64,
 }
 
 impl Draft {
     pub(crate) const EMPTY: &Self =
-        &Self { layer: Layer::EMPTY, open: Packer::EMPTY, extent: None };
+        &Self { layer: Layer::EMPTY, open: Packer::EMPTY, extent: None, trimmed: 0 };
 
     /// Starts a transaction on a state whose queue has this extent.
     pub(crate) const fn new(extent: Extent) -> Self {
-        Self { layer: Layer::EMPTY, open: Packer::EMPTY, extent: Some(extent) }
+        Self { layer: Layer::EMPTY, open: Packer::EMPTY, extent: Some(extent), trimmed: 0 }
     }
 
     pub(crate) const fn layer(&self) -> &Layer {
@@ -40,6 +46,11 @@ impl Draft {
         self.layer.bytes() + self.open.bytes()
     }
 
+    /// The size of the rows that were removed from the queue. They take no memory here, but they were read.
+    pub(crate) const fn trimmed(&self) -> u64 {
+        self.trimmed
+    }
+
     /// See [`Layer::cost`].
     pub(crate) const fn cost(&self) -> u64 {
         self.layer.cost() + 2 * self.open.bytes() as u64
@@ -54,6 +65,10 @@ impl Draft {
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8], hash: u128) -> Result<(), StoreFault> {
         match queue::id_of_row(key, value) {
             Some(id) => drop(self.append(id, |out| out.extend_from_slice(value))?),
+            // History starts only while no client has such a key. The extent would hide it.
+            None if queue::id_of(key).is_some() && self.extent.is_some_and(|it| it.is_used()) => {
+                return Err(disorder());
+            }
             None => drop(self.insert(Row::record(key, value, hash))),
         }
         Ok(())
@@ -70,8 +85,7 @@ impl Draft {
         }
         let extent = self.extent.get_or_insert_default();
         if id < extent.end {
-            let why = "its revision history has a change that is newer than the next one";
-            return Err(StoreFault::Untrusted(why.to_owned()));
+            return Err(disorder());
         }
         let value = self.open.push(id, encode);
         extent.push(id, value.len());
@@ -79,12 +93,16 @@ impl Draft {
     }
 
     /// Removes a row whose key and value have this size. If the queue has it, it must be the first there.
-    pub(crate) fn remove(&mut self, key: &[u8], bytes: u64) {
+    pub(crate) fn remove(&mut self, key: &[u8], bytes: u64) -> Result<(), StoreFault> {
         let extent = self.extent.get_or_insert_default();
         match queue::id_of(key).filter(|id| extent.contains(*id)) {
-            Some(id) => extent.pop(id, bytes),
+            Some(id) => {
+                *extent = extent.without_first(id, bytes).ok_or_else(disorder)?;
+                self.trimmed += bytes;
+            }
             None => drop(self.insert(Row::new(key, None))),
         }
+        Ok(())
     }
 
     fn close_chunk(&mut self) {

@@ -9,7 +9,7 @@
 //! - A row leaves the overlay at the same instant at which readers get a transaction that contains it.
 //!
 //! A separate thread writes the frozen rows in key order, and ends with a durable commit. It also
-//! syncs every 4 MiB, so that no long sync delays the log on the same disk. If the rows add many
+//! syncs every MiB, so that no long sync delays the log on the same disk. If the rows add many
 //! keys to a range, it rebuilds that range with full pages.
 
 use super::file::Transaction;
@@ -105,6 +105,7 @@ impl<M: Meta> Engine<M> {
             if state.queue.is_used() {
                 active.insert(state.queue.row());
             }
+            state.trimmed = 0;
             state.meta.totals()
         });
         self.flush.stage_totals(totals);

@@ -5,7 +5,8 @@
 //! and a checkpoint repacks them into [a table of their own](table). A removal only advances the [`Extent`].
 //!
 //! Readers see the queue's rows under their keys, among those of the map. The digest and the snapshots therefore do not
-//! depend on where a row is. Changes that a release before 0.2.0 has stored remain rows of the map until they are trimmed.
+//! depend on where a row is. Changes that a release before 0.2.0 has stored remain rows of the map, until they are trimmed
+//! or a compaction copies them.
 //!
 //! Invariants:
 //! - The queue of a state has the rows within its extent, first from the file's chunks and then from the overlay's.
@@ -106,11 +107,10 @@ impl Extent {
         self.bytes += (KEY_BYTES + length) as u64;
     }
 
-    /// Removes the first row, whose key and value have this size.
-    pub(super) const fn pop(&mut self, id: Id, bytes: u64) {
-        self.front = id + 1;
-        self.rows -= 1;
-        self.bytes -= bytes;
+    /// The extent without its first row, whose key and value have this size. `None` if it has no such row.
+    pub(super) fn without_first(self, id: Id, bytes: u64) -> Option<Self> {
+        let rows = self.rows.checked_sub(1)?;
+        Some(Self { front: id + 1, rows, bytes: self.bytes.checked_sub(bytes)?, ..self })
     }
 
     /// Its row has the four fields in order, in little-endian.

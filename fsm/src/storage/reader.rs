@@ -105,6 +105,8 @@ pub(crate) struct State<M> {
     /// Changes that the checkpoint in progress has not written yet.
     pub(crate) frozen: Arc<Layer>,
     pub(crate) queue: Extent,
+    /// The size of the rows that were removed from the queue since the newest checkpoint began.
+    pub(crate) trimmed: u64,
     pub(crate) base: Arc<Base>,
     pub(crate) cache: Arc<RowCache>,
     /// Counts the transactions that were published.

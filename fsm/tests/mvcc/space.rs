@@ -3,9 +3,11 @@
 use crate::common::mvcc_space::Store;
 use crate::common::replica::{Replica, all, delete, put};
 use crate::common::streams::append;
-use crate::common::{self};
+use crate::common::{self, entry, run};
+use holdfast_consensus::Body;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_fsm::mvcc::MvccCommand::{Compact, Grant, Renew};
+use holdfast_fsm::mvcc::{MvccCommand, Retention};
 use holdfast_log::MemDisk;
 
 #[test]
@@ -50,4 +52,21 @@ fn small_writes_outlast_events_and_large_values() {
     let usage = fill(&mut replica, 100);
     assert!(usage.live > usage.quota + usage.quota / 33, "{usage:?}");
     assert!(usage.live < usage.small_write_limit + 200, "{usage:?}");
+}
+
+#[test]
+fn a_run_of_trims_is_applied_in_parts_and_asks_for_a_checkpoint() {
+    let mut replica = Replica::new();
+    for _ in 0..40 {
+        replica.commit(&put("key", vec![1; 200_000], 0));
+    }
+    let last = replica.store.checkpoint().expect("there is space").last.index.0;
+    assert!(!Store::wants_checkpoint(&replica.store.view()));
+
+    let trim = MvccCommand::Trim(Retention { age: 0, bytes: 0, grace: 0 });
+    let trim_at = |index| entry(index, Body::Command(trim.encode(0).expect("it encodes")));
+    let trims = run((last + 1..=last + 6).map(trim_at).collect());
+    let applied = replica.store.apply(&trims, &mut Vec::new()).expect("they apply");
+    assert_eq!(applied.last.index.0, last + 2, "each trim reads 4 MiB");
+    assert!(Store::wants_checkpoint(&replica.store.view()));
 }

@@ -59,7 +59,7 @@ impl Model {
     fn trim(&mut self, rows: &mut Rows<'_>) {
         let Some(id) = self.changes.pop_front() else { return };
         let row = self.rows.remove(&id.key()[..]).unwrap();
-        rows.remove_change(id, measure(TableId::Kv, &id.key(), &row));
+        rows.remove_change(id, measure(TableId::Kv, &id.key(), &row)).unwrap();
     }
 
     /// A key before, among or after the changes.
@@ -266,4 +266,7 @@ fn a_change_out_of_order_is_a_fault() {
     let append = || store.change(|rows, _| rows.append_change(id, &change_of(b"v")));
     append().unwrap();
     assert_matches!(append(), Err(StoreFault::Untrusted(_)));
+    let client_key = ChangeId { revision: 10, position: 0 }.key();
+    let restored = store.change(|rows, _| rows.add(TableId::Kv, &client_key, &[1; 16]));
+    assert_matches!(restored, Err(StoreFault::Untrusted(_)));
 }
