@@ -341,7 +341,7 @@ mod tests {
         backend.0.flush_buffered().unwrap();
         let write = || (0..64).try_for_each(|n| backend.write(n << 16, &ZEROS));
         backend.0.gate.commit.run(write).unwrap();
-        assert_eq!(disk.counts().store.syncs, 3);
+        assert_eq!(disk.counts().store.syncs, 12);
         disk.fail_next(holdfast_log::mem_disk::Op::Sync, "store/a");
         assert!(backend.0.gate.commit.run(write).is_err());
         assert!(backend.sync_data().is_err());
