@@ -188,7 +188,7 @@ impl ClusterView {
         let row = self.ownership.moving.iter().find(|row| from(&row.owner.node));
         row.and_then(|row| Some((row, row.target.as_ref()?))).map_or_else(
             || {
-                "; none moves while a partition needs a repair, which `holdfast health` shows"
+                "; none is moving now. If that lasts, `holdfast health` shows whether a repair holds them up"
                     .to_owned()
             },
             |(row, to)| {

@@ -44,8 +44,10 @@ const TICK: Duration = Duration::from_millis(100);
 const AT_LEAST_EVERY: Micros = 10_000_000;
 /// The interval after a pass that kept a copy for a [transient](Keep::is_transient) reason.
 const RETRY_AFTER: Micros = 1_000_000;
-/// The maximum number of copies created in one pass. Each takes several syncs.
-const CREATES_PER_PASS: usize = 256;
+/// One pass may create at least this many copies. Each takes several syncs.
+const CREATES_MIN: usize = 256;
+/// It may also create one for this many existing copies.
+const COPIES_PER_CREATE: usize = 8;
 /// A sweep reads every stamp, so it is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u64 = 4;
 /// The create gate opens after this long at the latest, in microseconds.
@@ -299,6 +301,11 @@ fn gate(swept: Option<bool>, waited: Micros) -> Gate {
     }
 }
 
+/// A pass reads every existing copy. With a fixed limit, creating many copies would therefore take quadratic time.
+fn creates_per_pass(existing: usize) -> usize {
+    CREATES_MIN.max(existing / COPIES_PER_CREATE)
+}
+
 /// Why a pass ended early.
 enum PassFailure {
     Pass(PassError),
@@ -442,7 +449,8 @@ impl Passes {
         if self.complete.as_ref().is_some_and(done) {
             return Ok(());
         }
-        let Shortfall { pending: missing, failed, .. } = self.provide(CREATES_PER_PASS)?;
+        let creates = creates_per_pass(self.report.live);
+        let Shortfall { pending: missing, failed, .. } = self.provide(creates)?;
         self.report.missing = missing;
         let sweep_started = clock::now();
         // Sweep even if creation failed, because removing copies may free the space that it needs.
@@ -575,6 +583,16 @@ mod tests {
     use super::*;
     use holdfast_consensus::Index;
     use std::assert_matches;
+
+    #[test]
+    fn creating_many_copies_reads_each_only_a_few_times() {
+        for wanted in [1_000, 100_000] {
+            let passes =
+                std::iter::successors(Some(0), |made| Some(made + creates_per_pass(*made)));
+            let reads: usize = passes.take_while(|made| *made < wanted).sum();
+            assert!(reads < 10 * wanted, "{reads} reads for {wanted} copies");
+        }
+    }
 
     #[test]
     fn sweep_is_repeated_soon_if_the_replica_was_one_entry_behind() {
