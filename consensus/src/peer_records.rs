@@ -187,7 +187,23 @@ impl PeerRecords {
             Message::AppendReply { term, result: Ok(acked), .. } => {
                 PeerRecord { of, boot, term, voted_for: MemberId(0), acked }
             }
-            _ => return,
+            Message::Vote { .. }
+            | Message::VoteReply { .. }
+            | Message::TimeoutNow { .. }
+            | Message::AppendReply { .. }
+            | Message::SnapshotOffer { .. }
+            | Message::SnapshotChunk { .. }
+            | Message::SnapshotAck { .. }
+            | Message::Forward { .. }
+            | Message::ForwardReply { .. }
+            | Message::ForwardCommitted { .. }
+            | Message::ReadIndex { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::Confirm { .. }
+            | Message::ConfirmReply { .. }
+            | Message::Repair { .. }
+            | Message::RepairReply { .. }
+            | Message::Replicated { .. } => return,
         };
         self.learn(&record);
     }

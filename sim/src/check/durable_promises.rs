@@ -17,6 +17,28 @@ use holdfast_consensus::{HardState, MemberId, Term};
 /// The name of this property.
 pub const PROPERTY: &str = "durable-promises";
 
+/// A pattern for the messages that report no durable state. The checkers of promises use it in
+/// place of a wildcard, so a new message must be listed here or checked by each of them.
+macro_rules! promises_nothing {
+    () => {
+        Message::TimeoutNow { .. }
+            | Message::SnapshotOffer { .. }
+            | Message::SnapshotChunk { .. }
+            | Message::SnapshotAck { .. }
+            | Message::Forward { .. }
+            | Message::ForwardReply { .. }
+            | Message::ForwardCommitted { .. }
+            | Message::ReadIndex { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::Confirm { .. }
+            | Message::ConfirmReply { .. }
+            | Message::Repair { .. }
+            | Message::RepairReply { .. }
+            | Message::Replicated { .. }
+    };
+}
+pub(crate) use promises_nothing;
+
 /// Checks a message from member `me` to `to`.
 ///
 /// # Errors
@@ -58,7 +80,11 @@ pub fn check(
             }
             Ok(())
         }
-        _ => Ok(()),
+        Message::Vote { pre: true, .. }
+        | Message::VoteReply { .. }
+        | Message::Append { .. }
+        | Message::AppendReply { result: Err(_), .. }
+        | promises_nothing!() => Ok(()),
     }
 }
 

@@ -4,6 +4,7 @@
 use super::cell::{Cell, Configuration};
 use super::image::{Image, Write};
 use super::membership_changes::MembershipRequest;
+use crate::check::durable_promises::promises_nothing;
 use crate::check::{Verdict, Violation, configurations, promises};
 use holdfast_consensus::core::{Applying, Core};
 use holdfast_consensus::event::RoleKind;
@@ -377,7 +378,10 @@ impl Local {
             Message::AppendReply { term, result: Ok(id), .. } => {
                 hard.term < *term || !self.image.holds(*id)
             }
-            _ => false,
+            Message::Vote { pre: true, .. }
+            | Message::VoteReply { .. }
+            | Message::AppendReply { result: Err(_), .. }
+            | promises_nothing!() => false,
         };
         if is_premature {
             let last = self.image.last();

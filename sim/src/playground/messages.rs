@@ -157,6 +157,12 @@ fn describe_other(
             Some(true),
             fields!("entries": indexes(entries.iter().map(|it| it.id.index).collect())),
         ),
-        _ => ("Message", None, Vec::new()),
+        Message::Vote { .. }
+        | Message::VoteReply { .. }
+        | Message::TimeoutNow { .. }
+        | Message::Append { .. }
+        | Message::AppendReply { .. }
+        | Message::ForwardReply { .. }
+        | Message::Replicated { .. } => ("Message", None, Vec::new()),
     }
 }

@@ -16,6 +16,7 @@ use super::Subject;
 #[cfg(feature = "metastore")]
 use super::script::Script;
 use super::{Event, WorldOf};
+use crate::check::durable_promises::promises_nothing;
 use crate::check::{Verdict, Violation};
 #[cfg(feature = "metastore")]
 use crate::choices::Actor;
@@ -82,7 +83,10 @@ impl<S: Subject> WorldOf<S> {
             | Message::VoteReply { pre: false, granted: true, asked: term, .. }
             | Message::Append { term, .. } => (term, LogId::default()),
             Message::AppendReply { term, result: Ok(acked), .. } => (term, acked),
-            _ => return,
+            Message::Vote { pre: true, .. }
+            | Message::VoteReply { .. }
+            | Message::AppendReply { result: Err(_), .. }
+            | promises_nothing!() => return,
         };
         let latest = state.promised.entry(from).or_default();
         *latest = promise.max(*latest);

@@ -3,6 +3,7 @@
 use super::Subject;
 use super::{Event, WorldOf};
 use crate::check::disk_images::Image;
+use crate::check::durable_promises::promises_nothing;
 use crate::check::step::{Effect, RaftState};
 use crate::check::{Verdict, Violation, durable_promises};
 use crate::choices::{Actor, Stream};
@@ -207,7 +208,7 @@ impl<S: Subject> WorldOf<S> {
                 n.ground.acknowledges(*term, *durable);
                 Ok(())
             }
-            _ => Ok(()),
+            promises_nothing!() => Ok(()),
         }
     }
 

@@ -63,7 +63,21 @@ impl<M: StateMachine> Runner<M> {
             Message::ConfirmReply { ticket, result } => {
                 Message::ConfirmReply { ticket, result: result.and(Err(Refusal::Disputed)) }
             }
-            other => other,
+            Message::Vote { .. }
+            | Message::VoteReply { .. }
+            | Message::TimeoutNow { .. }
+            | Message::Append { .. }
+            | Message::AppendReply { .. }
+            | Message::SnapshotOffer { .. }
+            | Message::SnapshotChunk { .. }
+            | Message::SnapshotAck { .. }
+            | Message::Forward { .. }
+            | Message::ReadIndex { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::Confirm { .. }
+            | Message::Repair { .. }
+            | Message::RepairReply { .. }
+            | Message::Replicated { .. } => message,
         }
     }
 

@@ -183,7 +183,21 @@ pub(super) fn reject_undelivered<M: StateMachine>(
         // State comparisons are repeated anyway.
         message if DigestReport::of(&message).is_some() => return None,
         Message::Confirm { ticket, .. } => Message::ConfirmReply { ticket, result: Err(refusal) },
-        _ => return None,
+        Message::Vote { .. }
+        | Message::VoteReply { .. }
+        | Message::TimeoutNow { .. }
+        | Message::Append { .. }
+        | Message::AppendReply { .. }
+        | Message::SnapshotOffer { .. }
+        | Message::SnapshotChunk { .. }
+        | Message::SnapshotAck { .. }
+        | Message::ForwardReply { .. }
+        | Message::ForwardCommitted { .. }
+        | Message::ReadIndexReply { .. }
+        | Message::ConfirmReply { .. }
+        | Message::Repair { .. }
+        | Message::RepairReply { .. }
+        | Message::Replicated { .. } => return None,
     };
     Some(ReplicaInput::Message { from: to, message })
 }

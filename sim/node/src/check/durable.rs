@@ -239,7 +239,22 @@ impl Durable {
                 is_new && *count % SAMPLED == 1
             }
             Message::Vote { pre, .. } | Message::VoteReply { pre, granted: true, .. } => !pre,
-            _ => false,
+            Message::VoteReply { .. }
+            | Message::TimeoutNow { .. }
+            | Message::Append { .. }
+            | Message::SnapshotOffer { .. }
+            | Message::SnapshotChunk { .. }
+            | Message::SnapshotAck { .. }
+            | Message::Forward { .. }
+            | Message::ForwardReply { .. }
+            | Message::ForwardCommitted { .. }
+            | Message::ReadIndex { .. }
+            | Message::ReadIndexReply { .. }
+            | Message::Confirm { .. }
+            | Message::ConfirmReply { .. }
+            | Message::Repair { .. }
+            | Message::RepairReply { .. }
+            | Message::Replicated { .. } => false,
         };
         if !is_due || is_exempt(at.0) {
             return Ok(());
