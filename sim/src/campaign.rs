@@ -53,6 +53,13 @@ pub struct Totals {
 }
 
 impl Totals {
+    /// Returns the kinds of message that were sent but never delivered, except sporadic ones that
+    /// only a few seeds sent. The campaign is a pass only if there are none.
+    #[must_use]
+    pub fn undelivered(&self) -> Vec<&'static str> {
+        self.sum.messages.missed_by_campaign()
+    }
+
     /// Returns the coverage points that no seed reached, except those on branches that should be
     /// impossible.
     #[must_use]
@@ -306,6 +313,7 @@ fn total(runs: Vec<Run>) -> Totals {
         totals.seeds += 1;
         totals.twice += u64::from(runs_twice(run.seed));
         sum.add_counts(of);
+        sum.messages.count_seed(&of.messages);
         sum.nodes = sum.nodes.max(of.nodes);
         for mark in &of.marks {
             *totals.marks.entry(mark).or_default() += 1;
@@ -351,6 +359,7 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::traffic::Kind;
 
     fn one(seed: u64) -> Run {
         let summary = Summary { hash: seed, ..Summary::default() };
@@ -368,6 +377,23 @@ mod tests {
         let never = totals.never_hit();
         assert!(never.contains(&"stale-rejection") && !never.contains(&"forwarded-again"));
         assert!(!never.contains(&"unexpected-spare"), "what cannot happen is not demanded");
+    }
+
+    #[test]
+    fn undelivered_kind_is_excused_only_if_it_is_sporadic_and_few_seeds_sent_it() {
+        let lose = |kind, seeds| {
+            let mut runs: Vec<Run> = (0..20).map(one).collect();
+            runs[..seeds].iter_mut().for_each(|run| run.summary.messages.of(kind).sent = 50);
+            runs
+        };
+        assert_eq!(total(lose(Kind::Append, 1)).undelivered(), ["append"]);
+        for kind in [Kind::TimeoutNow, Kind::PreVoteRejection] {
+            assert!(total(lose(kind, 9)).undelivered().is_empty());
+            assert_eq!(total(lose(kind, 10)).undelivered(), [kind.label()]);
+            let mut runs = lose(kind, 10);
+            runs[3].summary.messages.of(kind).delivered = 1;
+            assert!(total(runs).undelivered().is_empty());
+        }
     }
 
     struct PanicsOnDrop;

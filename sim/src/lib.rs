@@ -54,6 +54,7 @@
 //! | [`history`] | client histories and the linearizability checker |
 //! | [`trace`] | traces as text, HTML, SVG and TLA+ |
 //! | [`explore`] | exhaustive search of a small cluster, on the Raft core alone |
+//! | [`traffic`] | the messages that a campaign or a search sent, delivered and discarded |
 //! | [`mutants`] | injected bugs that test the checkers |
 #![forbid(unsafe_code)]
 
@@ -113,6 +114,8 @@ pub mod tape;
     expect(dead_code, private_interfaces, reason = "for scripts")
 )]
 pub mod trace;
+#[cfg_attr(not(feature = "metastore"), expect(dead_code, reason = "for campaigns and searches"))]
+pub mod traffic;
 #[cfg_attr(
     not(feature = "metastore"),
     expect(dead_code, private_interfaces, reason = "for scripts")

@@ -28,7 +28,8 @@ struct Arguments {
 /// Each command with its arguments; the module of its name carries it out.
 #[derive(clap::Subcommand)]
 enum Verb {
-    /// Simulate one cluster per seed; exit 1 if any run violates a property.
+    /// Simulate one cluster per seed; exit 1 if any run violates a property, or 4 if the campaign
+    /// is inconclusive.
     Run(cli::run::Run),
     /// Replay one seed or tape and report the result.
     Replay(cli::replay::Replay),
@@ -39,7 +40,8 @@ enum Verb {
     /// Measure latency, throughput and failover in simulated time, as a file describes; exit 1 if a
     /// property is violated.
     Experiment(cli::experiment::Experiment),
-    /// Explore every state of a small, bounded cluster; exit 1 if a property is violated.
+    /// Explore every state of a small, bounded cluster; exit 1 if a property is violated, or 4 if
+    /// the search is inconclusive.
     Explore(cli::explore::Explore),
     /// Test log recovery after a power failure at every point of short workloads; exit 1 if
     /// acknowledged data is lost or unexpected data appears.

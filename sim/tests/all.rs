@@ -8,6 +8,7 @@ mod campaign;
 mod catching_up;
 mod common;
 mod compaction;
+mod coverage;
 mod damage;
 mod experiments;
 mod history;

@@ -1,5 +1,6 @@
 //! `explore`: exhaustive search in a small scope.
 
+use super::coverage::{Gaps, RequiredMarks, messages_as_json, messages_as_lines};
 use super::{Exit, USAGE, passed, print};
 use clap::Args;
 use holdfast_sim::explore::{self, Bounds, Changes, Report};
@@ -61,6 +62,8 @@ pub(crate) struct Explore {
     /// Maximum number of distinct states.
     #[arg(long, default_value_t = Bounds::default().states)]
     states: usize,
+    #[command(flatten)]
+    marks: RequiredMarks,
     /// Print one JSON object to standard output.
     #[arg(long)]
     json: bool,
@@ -102,9 +105,14 @@ impl Explore {
             }
         });
         let wall = begun.elapsed().as_secs_f64();
-        let text = if self.json { as_json(&report, wall) } else { as_text(&report, wall) };
-        print(&text)?;
-        passed(report.found.is_none())
+        let gaps = match report.found {
+            None => Gaps::new(report.undelivered(), &self.marks, |it| report.marks.contains(it)),
+            Some(_) => Gaps::default(),
+        };
+        let format = if self.json { as_json } else { as_text };
+        print(&format(&report, &gaps, wall))?;
+        passed(report.found.is_none())?;
+        gaps.verdict("raise the bounds, or try `run`")
     }
 }
 
@@ -114,7 +122,7 @@ fn rate(report: &Report, wall: f64) -> f64 {
     (report.steps as f64 / wall.max(1e-9)).round()
 }
 
-fn as_json(report: &Report, wall: f64) -> String {
+fn as_json(report: &Report, gaps: &Gaps, wall: f64) -> String {
     let [locals, messages, outcomes] = report.sizes;
     let found = report.found.as_ref().map(|found| {
         json!({
@@ -127,11 +135,13 @@ fn as_json(report: &Report, wall: f64) -> String {
         "complete": report.complete, "cut": report.cut, "wall_seconds": wall,
         "states_per_second": rate(report, wall), "violation": found,
         "members": { "states": locals, "messages": messages, "steps": outcomes },
+        "messages": messages_as_json(&report.messages), "marks": report.marks,
+        "inconclusive": gaps.as_json(),
     });
     format!("{object}\n")
 }
 
-fn as_text(report: &Report, wall: f64) -> String {
+fn as_text(report: &Report, gaps: &Gaps, wall: f64) -> String {
     let [locals, messages, outcomes] = report.sizes;
     let end = if report.complete { "every state within the bounds" } else { "search incomplete" };
     let mut lines = vec![
@@ -145,8 +155,10 @@ fn as_text(report: &Report, wall: f64) -> String {
         format!("cut by a bound   {:>12}", report.cut),
         format!("per member       {locals:>12}   with {messages} messages and {outcomes} steps"),
     ];
+    lines.extend(messages_as_lines(&report.messages));
     match &report.found {
-        None => lines.push("every property held in every state".to_owned()),
+        None if gaps.is_empty() => lines.push("every property held in every state".to_owned()),
+        None => {}
         Some(found) => {
             lines.push(format!("FAILED {}", found.violation));
             lines.extend(found.path.iter().cloned());

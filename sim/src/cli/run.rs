@@ -1,5 +1,8 @@
 //! `run`: campaigns.
 
+use super::coverage::{
+    Gaps, RequiredMarks, command_marks, messages_as_json, messages_as_lines, protocol_marks,
+};
 use super::shrink::{rendered, summary, within_time};
 use super::watchdog::{self, Watchdog};
 use super::{
@@ -7,13 +10,12 @@ use super::{
     seconds,
 };
 use clap::Args;
-use holdfast_consensus::marks::MARKS;
 use holdfast_sim::campaign::{self, Campaign, Source, Totals};
 use holdfast_sim::check::Violation;
 use holdfast_sim::choices::{CHANGES, COMMANDS, EVERYTHING, EVERYTHING_SEEDS, LEASES};
-use holdfast_sim::profile::{Profile, Trigger};
-use holdfast_sim::world::{EFFECTS, GROUPS_MAX, HELD_BACK, HISTORY_MARKS, UPGRADED};
-use holdfast_sim::{faults, marks};
+use holdfast_sim::faults;
+use holdfast_sim::profile::Profile;
+use holdfast_sim::world::GROUPS_MAX;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -60,6 +62,8 @@ pub(crate) struct Run {
     /// Fail if a coverage point (mark) is not reached by any seed.
     #[arg(long)]
     require_marks: bool,
+    #[command(flatten)]
+    marks: RequiredMarks,
     /// Time limit for shrinking each failure, in seconds or with a unit; 0 disables shrinking.
     #[arg(long, default_value_t = 20, value_parser = super::parse_seconds)]
     shrink_seconds: u64,
@@ -83,9 +87,7 @@ struct Failure {
 
 /// Counts the seeds that reached each coverage point of `--commands`.
 fn effects(totals: &Totals) -> impl Iterator<Item = (&'static str, u64)> {
-    let marks = EFFECTS.iter().map(|(_, mark)| *mark).chain([HELD_BACK, UPGRADED]);
-    let marks = marks.chain(HISTORY_MARKS.iter().copied());
-    marks.filter_map(|mark| Some((mark, *totals.marks.get(mark)?)))
+    command_marks().filter_map(|mark| Some((mark, *totals.marks.get(mark)?)))
 }
 
 fn parse_groups(text: &str) -> Result<usize, String> {
@@ -141,8 +143,12 @@ impl Run {
             .collect();
         let never =
             if self.everything { totals.missed_by_everything() } else { totals.never_hit() };
+        let gaps = match failures[..] {
+            [] => Gaps::new(totals.undelivered(), &self.marks, |it| totals.marks.contains_key(it)),
+            _ => Gaps::default(),
+        };
         let text = match self.json {
-            true => format!("{}\n", as_json(&totals, &failures, wall)),
+            true => format!("{}\n", as_json(&totals, &failures, &gaps, wall)),
             false => as_table(&totals, &never, wall),
         };
         print(&text)?;
@@ -163,7 +169,8 @@ impl Run {
             eprintln!("coverage points not reached by any seed: {}", never.join(", "));
             return Err(FAILED.into());
         }
-        passed(failures.is_empty())
+        passed(failures.is_empty())?;
+        gaps.verdict("run more seeds, or other flags")
     }
 
     /// Reports the seed that keeps the campaign from ending.
@@ -216,7 +223,7 @@ fn timeouts(thousandths: u64) -> f64 {
     seconds(thousandths * 1000)
 }
 
-fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
+fn as_json(totals: &Totals, failures: &[Failure], gaps: &Gaps, wall: f64) -> Value {
     let sum = &totals.sum;
     let failed: Vec<Value> = failures
         .iter()
@@ -224,8 +231,7 @@ fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
             json!({ "seed": seed, "property": v.property, "evidence": v.evidence, "tape": tape })
         })
         .collect();
-    let aims = Trigger::ALL.iter().map(|trigger| trigger.mark());
-    let all = MARKS.iter().chain(marks::EVENTS).copied().chain(aims);
+    let all = protocol_marks();
     let marks: serde_json::Map<String, Value> =
         all.map(|m| (m.to_owned(), json!(totals.marks.get(m).copied().unwrap_or(0)))).collect();
     let counts: serde_json::Map<String, Value> =
@@ -233,6 +239,8 @@ fn as_json(totals: &Totals, failures: &[Failure], wall: f64) -> Value {
     json!({
         "seeds": totals.seeds,
         "failed": failed,
+        "inconclusive": gaps.as_json(),
+        "messages": messages_as_json(&sum.messages),
         "events": sum.events,
         "acked": sum.acked,
         "acked_min": totals.acked_min,
@@ -292,6 +300,7 @@ fn as_table(totals: &Totals, missed: &[&str], wall: f64) -> String {
     for fault in faults::ALL {
         lines.push(format!("{:<16} {:>12}", fault.name(), sum.faults.of(fault)));
     }
+    lines.extend(messages_as_lines(&sum.messages));
     lines.push(format!("ran twice        {:>12} seeds, to check determinism", totals.twice));
     lines.push(format!(
         "coverage points  {:>12} reached, missed: {}",

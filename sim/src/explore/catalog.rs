@@ -7,6 +7,7 @@ use super::local::{Local, MemberInput, Writes};
 use super::membership_changes::MembershipRequest;
 use super::table::Memo;
 use crate::check::{Violation, configurations};
+use crate::traffic::Kind;
 use bytes::Bytes;
 use holdfast_consensus::core::Applying;
 use holdfast_consensus::event::RoleKind;
@@ -84,6 +85,13 @@ pub(super) struct Sent {
     pub(super) from: MemberId,
     pub(super) to: MemberId,
     pub(super) message: Message,
+    pub(super) kind: Kind,
+}
+
+impl Sent {
+    fn new(from: MemberId, to: MemberId, message: Message) -> Self {
+        Self { from, to, kind: Kind::of(&message), message }
+    }
 }
 
 /// True for a response to a vote request, append or snapshot.
@@ -135,9 +143,22 @@ pub(super) struct Outcome {
     pub(super) leads: Option<Term>,
     pub(super) term: Term,
     pub(super) reads: Vec<(Ticket, Option<Index>)>,
+    /// The coverage points that the step reached.
+    pub(super) marks: Vec<&'static str>,
     /// The step issued a write.
     pub(super) wrote: bool,
     pub(super) violation: Option<Violation>,
+}
+
+/// What a member does with a pre-vote request, apart from repeating its own pre-vote request.
+#[derive(Copy, Clone, Debug)]
+pub(super) enum PreVoteResult {
+    /// It only sends this grant.
+    Granted(u32),
+    /// It only sends a rejection.
+    Rejected,
+    /// It does anything else, so the search must take the whole step.
+    Other,
 }
 
 /// The catalog.
@@ -249,6 +270,14 @@ impl Catalog {
         id
     }
 
+    /// Makes a step send one more message, as a variant of the protocol would.
+    #[cfg(test)]
+    pub(super) fn also_send(&mut self, outcome: u32, to: MemberId, message: Message) {
+        let from = self.local(self.outcome(outcome).next).core.member();
+        let sent = self.intern_message(Sent::new(from, to, message));
+        self.outcomes[outcome as usize].sends.push(sent);
+    }
+
     fn compute(&mut self, local: u32, code: u32) -> Outcome {
         let mut next = self.local(local).clone();
         let what = self.decode(code);
@@ -262,7 +291,7 @@ impl Catalog {
             return Outcome::broken(local, violation);
         }
         let sends = output.sends.into_iter();
-        let sends = sends.map(|(to, message)| self.intern_message(Sent { from: me, to, message }));
+        let sends = sends.map(|(to, message)| self.intern_message(Sent::new(me, to, message)));
         let mut sends: Vec<u32> = sends.collect();
         sends.sort_unstable();
         sends.dedup();
@@ -276,6 +305,7 @@ impl Catalog {
             leads: output.leads,
             term,
             reads: output.reads,
+            marks: output.marks,
             wrote: output.wrote,
             violation: None,
         }
@@ -355,12 +385,21 @@ impl Outcome {
         self.violation.is_none() && self.commits.is_empty() && self.reads.is_empty()
     }
 
-    /// Returns the message that grants a vote, if any.
-    pub(super) fn grant(&self, catalog: &Catalog) -> Option<u32> {
-        let grants = |sent: &u32| {
-            matches!(catalog.message(*sent).message, Message::VoteReply { granted: true, .. })
+    /// Classifies this step, in which a member receives a pre-vote request.
+    pub(super) fn pre_vote_result(&self, catalog: &Catalog) -> PreVoteResult {
+        let is_request = |sent: &u32| catalog.message(*sent).kind == Kind::PreVote;
+        let mut others = self.sends.iter().copied().filter(|sent| !is_request(sent));
+        let (Some(reply), None) = (others.next(), others.next()) else {
+            return PreVoteResult::Other;
         };
-        self.sends.iter().copied().find(grants)
+        if !self.is_silent() || self.wrote || self.leads.is_some() {
+            return PreVoteResult::Other;
+        }
+        match catalog.message(reply).kind {
+            Kind::PreVoteGrant => PreVoteResult::Granted(reply),
+            Kind::PreVoteRejection => PreVoteResult::Rejected,
+            _ => PreVoteResult::Other,
+        }
     }
 
     fn broken(local: u32, violation: Violation) -> Self {
@@ -371,6 +410,7 @@ impl Outcome {
             leads: None,
             term: Term(0),
             reads: Vec::new(),
+            marks: Vec::new(),
             wrote: false,
             violation: Some(violation),
         }

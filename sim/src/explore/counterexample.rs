@@ -2,7 +2,8 @@
 
 use super::Found;
 use super::catalog::{
-    Catalog, LATE, Sent, code, is_pre_vote, is_response, kind, number, parts, with, writes,
+    Catalog, LATE, PreVoteResult, Sent, code, is_pre_vote, is_response, kind, number, parts, with,
+    writes,
 };
 use super::cell::{position, show};
 use super::local::Writes;
@@ -71,6 +72,12 @@ impl Search<'_> {
     ) {
         let mut follow = vec![first];
         while let Some((member, input)) = follow.pop() {
+            if let (kind::DELIVER, sent) = parts(input)
+                && (member, input) != first
+            {
+                let what = describe_move(&self.catalog, kind::DELIVER, sent, member);
+                lines.push(format!("       {what}"));
+            }
             let Some(outcome) = self.catalog.known(locals[member], input) else {
                 return lines.push("       (this step was never taken)".to_owned());
             };
@@ -104,9 +111,14 @@ impl Search<'_> {
             follow.extend(delivered.into_iter().rev().filter_map(|sent| {
                 let to = position(self.catalog.message(sent).to);
                 let ask = with(code(kind::DELIVER, sent), Writes::Durable);
-                let grant = self.catalog.known(locals[to], ask)?.grant(&self.catalog)?;
-                lines.push(format!("       n{} would vote for it", to + 1));
-                Some((member, with(code(kind::RESPONSE, grant), Writes::Durable)))
+                match self.catalog.known(locals[to], ask)?.pre_vote_result(&self.catalog) {
+                    PreVoteResult::Granted(grant) => {
+                        lines.push(format!("       n{} would vote for it", to + 1));
+                        Some((member, with(code(kind::RESPONSE, grant), Writes::Durable)))
+                    }
+                    PreVoteResult::Rejected => None,
+                    PreVoteResult::Other => Some((to, ask)),
+                }
             }));
         }
     }

@@ -6,6 +6,7 @@ use super::image::{Image, Write};
 use super::membership_changes::MembershipRequest;
 use crate::check::durable_promises::promises_nothing;
 use crate::check::{Verdict, Violation, configurations, promises};
+use crate::marks::mark_of;
 use holdfast_consensus::core::{Applying, Core};
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::fault::LogFault;
@@ -78,6 +79,8 @@ pub(super) struct StepEffects {
     pub(super) leads: Option<Term>,
     /// Completed reads, each with its index or `None` for a rejection.
     pub(super) reads: Vec<(Ticket, Option<Index>)>,
+    /// The coverage points that the step reached.
+    pub(super) marks: Vec<&'static str>,
     /// The step issued a write.
     pub(super) wrote: bool,
     /// The acknowledgement to send once a received snapshot is durable.
@@ -337,6 +340,7 @@ impl Local {
             }
             Effect::ReadAt { ticket, index } => output.reads.push((ticket, Some(index))),
             Effect::Refused { ticket, .. } => output.reads.push((ticket, None)),
+            Effect::Observe(event) => output.marks.extend(mark_of(&event)),
             Effect::Stop(reason) => return Err(Violation::new(NEVER_STOPS, reason.to_string())),
             _ => {}
         }

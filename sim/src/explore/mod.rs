@@ -22,12 +22,17 @@
 //!
 //! - Responses arrive immediately. A delayed response counts as a loss.
 //! - A write is durable immediately, or the member crashes first.
-//! - A pre-candidate receives either all granted pre-votes or none.
+//! - A pre-candidate receives either all granted pre-votes or none. Rejections are discarded, and
+//!   so is the request that a competing pre-candidate repeats in response. If a voter does anything
+//!   else with a pre-vote, the search takes that step with all its messages.
 //! - Losing a message is free, so a state is skipped if it was already seen with a superset of its
 //!   messages.
 //!
 //! In return, each state is also checked against the next election. Every member that a quorum
 //! would elect has all committed entries, and at least one such member exists.
+//!
+//! **Coverage:** the [`Report`] counts the messages that were sent, delivered and discarded. A
+//! search without a violation is a pass only if [`Report::undelivered`] is empty.
 //!
 //! **Performance:** a member's step depends only on its state and its input. Both are interned, and
 //! steps are memoized. States are compared by 128-bit fingerprints (among 10^9 states, the
@@ -41,6 +46,7 @@
 mod catalog;
 mod cell;
 mod counterexample;
+mod coverage;
 mod history;
 mod image;
 mod initial_state;
@@ -58,10 +64,12 @@ mod test_bounds;
 mod tests;
 
 use crate::check::{Verdict, Violation};
+use crate::traffic::Traffic;
 use history::History;
 use scope::PART_MAX;
 pub use scope::{Bounds, Changes};
 use search::Search;
+use std::collections::BTreeSet;
 
 /// The result of a search.
 #[derive(Clone, Debug, Default)]
@@ -80,6 +88,20 @@ pub struct Report {
     pub sizes: [usize; 3],
     /// The violation, with a shortest path to it.
     pub found: Option<Found>,
+    /// The messages of all steps. One message can be delivered or discarded in many states.
+    pub messages: Traffic,
+    /// The coverage points that were reached.
+    pub marks: BTreeSet<&'static str>,
+}
+
+impl Report {
+    /// Returns the kinds of message that were sent but never delivered, except pre-vote rejections
+    /// and the messages that start an election beyond the bound on terms. The search is a pass only
+    /// if there are none.
+    #[must_use]
+    pub fn undelivered(&self) -> Vec<&'static str> {
+        self.messages.missed_by_search()
+    }
 }
 
 /// A violation and the path that leads to it.

@@ -1,9 +1,10 @@
 //! The breadth-first search: expands every step from every state, and keeps the new states.
 
 use super::catalog::{
-    Catalog, LATE, Sent, code, is_pre_vote, is_response, kind, number, parts, with,
+    Catalog, LATE, PreVoteResult, Sent, code, is_pre_vote, is_response, kind, number, parts, with,
 };
 use super::cell::{Configuration, Set, position, set_of};
+use super::coverage::{Coverage, Covered};
 use super::history::{Histories, History};
 use super::initial_state::members;
 use super::local::Writes;
@@ -12,6 +13,7 @@ use super::subsumption::Subsumption;
 use super::table::{DigestSet, digest};
 use super::{Found, Report};
 use crate::check::Verdict;
+use crate::traffic::Kind;
 use holdfast_consensus::Index;
 use holdfast_consensus::message::{Message, campaign_term};
 
@@ -72,6 +74,7 @@ pub(super) struct Search<'a> {
     follow: Vec<(usize, u32)>,
     /// Pre-vote requests that get an immediate response.
     pre_votes: Vec<u32>,
+    coverage: Coverage,
     steps: u64,
     cut: u64,
 }
@@ -106,6 +109,7 @@ impl<'a> Search<'a> {
             scratch: Vec::new(),
             follow: Vec::new(),
             pre_votes: Vec::new(),
+            coverage: Coverage::default(),
             steps: 0,
             cut: 0,
         };
@@ -122,6 +126,8 @@ impl<'a> Search<'a> {
         report.distinct = self.parents.len() as u64;
         report.cut = self.cut;
         report.sizes = self.catalog.sizes();
+        report.messages.clone_from(&self.coverage.messages);
+        report.marks.clone_from(&self.coverage.marks);
     }
 
     /// The offset of a state's messages. They follow the members, the history and the spent bounds.
@@ -193,6 +199,8 @@ impl<'a> Search<'a> {
             self.scratch.extend_from_slice(state);
             self.scratch.remove(head + at);
             self.spend(with_loss);
+            self.coverage.record(Covered::Discarded(self.catalog.message(sent).kind));
+            self.coverage.keep_move();
             let by = code(kind::LOSE, sent);
             self.visit(id, by).map_err(|violation| self.found(violation, id, by))?;
         }
@@ -244,8 +252,27 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Applies a move and all inputs that follow from it immediately.
+    /// Makes a move, and records what it covered.
     fn apply(&mut self, id: u32, state: &[u32], spent: Spent, act: Act) -> Result<(), Box<Found>> {
+        let steps = self.steps;
+        let cut = self.cut;
+        let result = self.make_move(id, state, spent, act);
+        if self.cut > cut && self.steps == steps {
+            self.coverage.cut_move();
+        } else {
+            self.coverage.keep_move();
+        }
+        result
+    }
+
+    /// Applies a move and all inputs that follow from it immediately.
+    fn make_move(
+        &mut self,
+        id: u32,
+        state: &[u32],
+        spent: Spent,
+        act: Act,
+    ) -> Result<(), Box<Found>> {
         let Act { member, input, by, used } = act;
         let head = self.head();
         let immediate = self.has_changes && by & LATE != LATE;
@@ -257,10 +284,11 @@ impl<'a> Search<'a> {
         if let (kind::READ, ticket) = parts(input) {
             self.scratch[self.nodes] = self.histories.on_read(state[self.nodes], ticket);
         }
-        let mut acted = spent.acted | 1 << member;
+        let mut acted = spent.acted;
         self.follow.push((member, input));
         while let Some((member, input)) = self.follow.pop() {
-            let outcome = self.catalog.step(self.scratch[member], input);
+            acted |= 1 << member;
+            let outcome = self.take_step(member, input);
             let outcome = self.catalog.outcome(outcome);
             if let Some(violation) = &outcome.violation {
                 let violation = violation.clone();
@@ -268,6 +296,7 @@ impl<'a> Search<'a> {
             }
             if outcome.term.0 > self.terms {
                 self.cut += 1;
+                self.coverage.exceed_terms();
                 self.follow.clear();
                 return Ok(());
             }
@@ -280,8 +309,11 @@ impl<'a> Search<'a> {
                     continue;
                 }
                 if self.has_changes && is_pre_vote(&message.message) {
-                    if parts(by).0 != kind::ISOLATED_TIME_OUT {
-                        self.pre_votes.push(*sent);
+                    match parts(by).0 {
+                        kind::ISOLATED_TIME_OUT => {
+                            self.coverage.record(Covered::Discarded(Kind::PreVote))
+                        }
+                        _ => self.pre_votes.push(*sent),
                     }
                     continue;
                 }
@@ -315,17 +347,46 @@ impl<'a> Search<'a> {
         self.prune_messages(id, by, Spent { acted, ..spent })
     }
 
-    /// Delivers pre-vote requests and queues the grants. A pre-vote does not change the receiver's
-    /// state.
+    /// Returns the outcome of a member's step from the state in `scratch`, and records its messages
+    /// and coverage points.
+    fn take_step(&mut self, member: usize, input: u32) -> u32 {
+        if let (kind::DELIVER | kind::RESPONSE, sent) = parts(input) {
+            self.coverage.record(Covered::Delivered(self.catalog.message(sent).kind));
+        }
+        let id = self.catalog.step(self.scratch[member], input);
+        let outcome = self.catalog.outcome(id);
+        self.coverage.record_marks(&outcome.marks);
+        for sent in &outcome.sends {
+            self.coverage.record(Covered::Sent(self.catalog.message(*sent).kind));
+        }
+        id
+    }
+
+    /// Delivers pre-vote requests. If the receiver only replies, it keeps its state and a grant is
+    /// queued. A rejection or a repeated request is discarded. If the receiver does anything else,
+    /// the request is queued as an ordinary step.
     fn deliver_pre_votes(&mut self) {
         while let Some(sent) = self.pre_votes.pop() {
-            let to = position(self.catalog.message(sent).to);
+            let voter = position(self.catalog.message(sent).to);
             let ask = with(code(kind::DELIVER, sent), Writes::Durable);
-            let outcome = self.catalog.step(self.scratch[to], ask);
-            let grant = self.catalog.outcome(outcome).grant(&self.catalog);
-            if let Some(grant) = grant {
-                let to = position(self.catalog.message(grant).to);
-                self.follow.push((to, with(code(kind::RESPONSE, grant), Writes::Durable)));
+            let outcome = self.catalog.step(self.scratch[voter], ask);
+            let grant = match self.catalog.outcome(outcome).pre_vote_result(&self.catalog) {
+                PreVoteResult::Granted(grant) => Some(grant),
+                PreVoteResult::Rejected => None,
+                PreVoteResult::Other => {
+                    self.follow.push((voter, ask));
+                    continue;
+                }
+            };
+            self.take_step(voter, ask);
+            for sent in &self.catalog.outcome(outcome).sends {
+                let message = self.catalog.message(*sent);
+                if grant == Some(*sent) {
+                    let input = with(code(kind::RESPONSE, *sent), Writes::Durable);
+                    self.follow.push((position(message.to), input));
+                } else {
+                    self.coverage.record(Covered::Discarded(message.kind));
+                }
             }
         }
     }
@@ -339,6 +400,7 @@ impl<'a> Search<'a> {
         for at in head..self.scratch.len() {
             let in_flight = self.scratch[at];
             if in_flight & DELAYED == 0 && self.changes_nothing(kind::DELIVER, in_flight >> 1) {
+                self.coverage.record(Covered::Discarded(self.catalog.message(in_flight >> 1).kind));
                 stale.push(in_flight);
             } else {
                 self.scratch[kept] = in_flight;
@@ -377,6 +439,7 @@ impl<'a> Search<'a> {
         }
         for at in from..self.scratch.len() {
             let lost = self.scratch.remove(at);
+            self.coverage.record(Covered::Discarded(self.catalog.message(lost >> 1).kind));
             self.make_room(at, id, by)?;
             self.scratch.insert(at, lost);
         }
@@ -385,7 +448,7 @@ impl<'a> Search<'a> {
 
     /// True if neither a message nor its response would change the state in `scratch`.
     fn changes_nothing(&mut self, kind: u32, sent: u32) -> bool {
-        let Sent { from, to, message } = self.catalog.message(sent);
+        let Sent { from, to, message, .. } = self.catalog.message(sent);
         let to = position(*to);
         if let (true, Message::Vote { term, last, .. }) = (self.has_changes, message)
             && self.catalog.view(self.scratch[position(*from)]).candidate_term
@@ -396,18 +459,23 @@ impl<'a> Search<'a> {
         }
         let local = self.scratch[to];
         let writes = if self.has_changes { Writes::Durable } else { Writes::Queued };
-        let outcome = self.catalog.step(local, with(code(kind, sent), writes));
-        let outcome = self.catalog.outcome(outcome);
+        let step = self.catalog.step(local, with(code(kind, sent), writes));
+        let outcome = self.catalog.outcome(step);
         if outcome.next != local || !outcome.is_silent() {
             return false;
         }
-        match outcome.sends[..] {
+        let has_no_effect = match outcome.sends[..] {
             [] => true,
             [answer] if self.has_changes && is_response(&self.catalog.message(answer).message) => {
                 self.changes_nothing(kind::RESPONSE, answer)
             }
             _ => false,
+        };
+        if has_no_effect {
+            // The search will not take this step, but the core has run it.
+            self.coverage.record_marks(&self.catalog.outcome(step).marks);
         }
+        has_no_effect
     }
 
     /// Visits the state in `scratch`. If it is new, checks it and queues it.

@@ -1,11 +1,13 @@
 //! Refutes false claims, which shows that the search reaches the relevant states.
 
+use super::catalog::{code, kind, with};
 use super::initial_state::{deliver_all, members, step};
-use super::local::MemberInput;
+use super::local::{MemberInput, Writes};
 use super::membership_changes::MembershipRequest;
 use super::test_bounds::{joining, leaving, run, small};
 use super::*;
-use holdfast_consensus::{Index, MemberId};
+use holdfast_consensus::message::Message;
+use holdfast_consensus::{Index, LogId, MemberId, Term};
 
 /// Searches for a history that a claim forbids, and returns the path to it.
 fn refute(bounds: &Bounds, claim: &dyn Fn(&History) -> bool) -> Vec<String> {
@@ -95,6 +97,49 @@ fn lagging_member_gets_its_configuration_from_a_snapshot() {
     let (at, membership) = members[2].core.membership();
     assert_eq!((at, membership.voters.len()), (Index(4), 4));
     assert_eq!(members[2].core.last(), members[0].core.last());
+}
+
+/// Searches two steps deep in a variant in which n3 sends one more message when it rejects the
+/// pre-vote of n2. The leader is n1.
+fn search_with_extra_reply(to: MemberId, message: Message) -> Report {
+    let bounds = Bounds { lapses: 1, entries: 0, crashes: 0, flight: 12, ..Bounds::default() };
+    let changes = Changes { voters: 3, ..Changes::default() };
+    let mut search = Search::new(&bounds, &changes, &|_| Ok(()));
+    let catalog = &mut search.catalog;
+    let timeout = catalog.step(1, with(code(kind::TIME_OUT, 0), Writes::Durable));
+    for request in catalog.outcome(timeout).sends.clone() {
+        if catalog.message(request).to == MemberId(3) {
+            let reply = catalog.step(2, with(code(kind::DELIVER, request), Writes::Durable));
+            catalog.also_send(reply, to, message.clone());
+        }
+    }
+    let result = (0..2).try_for_each(|_| {
+        let frontier = std::mem::take(&mut search.next);
+        search.expand_all(&frontier)
+    });
+    let mut report = Report { found: result.err().map(|found| *found), ..Report::default() };
+    search.update_report(&mut report);
+    report
+}
+
+#[test]
+fn extra_reply_to_a_pre_vote_is_delivered() {
+    // Only the leader may send this, so n1 sees a second leader of its term.
+    let message = Message::TimeoutNow { term: Term(2), last: LogId::default(), within: 0 };
+    let report = search_with_extra_reply(MemberId(1), message);
+    let found = report.found.expect("n1 stops");
+    assert_eq!(found.violation.property, local::NEVER_STOPS);
+    let path = found.path.join("\n");
+    for needed in ["n3 receives n2's pre-vote request", "sends n1 TimeoutNow", "n1 receives n3's"] {
+        assert!(path.contains(needed), "{needed}:\n{path}");
+    }
+}
+
+#[test]
+fn kind_that_never_has_an_effect_is_reported_as_undelivered() {
+    let report = search_with_extra_reply(MemberId(2), Message::Replicated { through: Index(1) });
+    assert!(report.found.is_none(), "{report:?}");
+    assert_eq!(report.undelivered(), ["replicated"]);
 }
 
 #[test]

@@ -21,6 +21,7 @@ use crate::node::{self, Boot, Configured, Process, State};
 use crate::profile::Trigger;
 use crate::shadow::Shadow;
 use crate::trace::What;
+use crate::traffic::Kind;
 use holdfast_consensus::damage::corrupt_at;
 use holdfast_consensus::job::{Done, Job, Lane, ReplicaInput};
 use holdfast_consensus::replica::SnapshotPolicy;
@@ -349,7 +350,11 @@ impl<S: Subject> WorldOf<S> {
         n.stuck.clear();
         n.hang = None;
         let (life, kept_down) = (n.life, n.kept_down);
-        self.deferred[node].clear();
+        for event in self.deferred[node].drain(..) {
+            if let Event::Deliver { message, .. } = event {
+                self.summary.messages.of(Kind::of(&message)).discarded += 1;
+            }
+        }
         self.note_crash(node, power, before);
         self.check_disks_after_exit(node);
         for peer in 0..self.nodes.len() {

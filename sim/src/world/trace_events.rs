@@ -1,10 +1,11 @@
 //! Adds the world's transitions to its trace. Tracing never draws a decision or changes the run or
-//! its hash, and builds nothing while it is off.
+//! its hash, and builds nothing while it is off. Messages are counted here too, even without a trace.
 
 use super::Subject;
 use super::WorldOf;
 use crate::faults::Fault;
 use crate::trace::{self, Fate, Source, What};
+use crate::traffic::Kind;
 use holdfast_consensus::event::Event as ReplicaEvent;
 use holdfast_consensus::job::{Call, Lane};
 use holdfast_consensus::message::{Message, Outcome};
@@ -35,6 +36,9 @@ impl<S: Subject> WorldOf<S> {
         message: &Message,
         fate: Fate,
     ) -> trace::Copy {
+        let counts = self.summary.messages.of(Kind::of(message));
+        counts.sent += 1;
+        counts.discarded += u64::from(fate.is_lost());
         let copy = self.trace.record_sent(self.now, (from, &self.nodes[from]), to, message, fate);
         self.trace.set_source(|| Source::Message(message.clone(), None));
         copy
@@ -48,6 +52,7 @@ impl<S: Subject> WorldOf<S> {
         copy: trace::Copy,
         message: &Message,
     ) {
+        self.summary.messages.of(Kind::of(message)).delivered += 1;
         if self.trace.is_on() {
             self.trace.record_arrived(self.now, (to, &self.nodes[to]), from, copy, message);
         }
@@ -61,6 +66,7 @@ impl<S: Subject> WorldOf<S> {
         copy: trace::Copy,
         message: &Message,
     ) {
+        self.summary.messages.of(Kind::of(message)).discarded += 1;
         if self.trace.is_on() {
             self.trace.record_missed(self.now, (to, &self.nodes[to]), from, copy, message);
         }

@@ -6,10 +6,16 @@ mod test_bounds;
 use holdfast_sim::explore::{Bounds, Changes, Report, explore};
 use test_bounds::{joining, leaving, run, small};
 
+#[track_caller]
+fn assert_passed(report: &Report) {
+    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert!(report.undelivered().is_empty(), "{report:?}");
+}
+
 #[test]
 fn two_members_are_safe_with_a_crash_and_a_late_message() {
     let report = run(&small());
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
     assert!(report.distinct > 10_000, "{report:?}");
     let again = run(&small());
     assert_eq!((report.steps, report.distinct), (again.steps, again.distinct), "deterministic");
@@ -18,21 +24,21 @@ fn two_members_are_safe_with_a_crash_and_a_late_message() {
 #[test]
 fn three_members_are_safe_over_two_elections() {
     let report = run(&Bounds { entries: 0, crashes: 0, flight: 4, ..Bounds::default() });
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
     assert!(report.distinct > 100_000, "{report:?}");
 }
 
 #[test]
 fn reads_cover_earlier_commits() {
     let report = run(&Bounds { crashes: 0, losses: 0, reads: 1, ..small() });
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
 }
 
 #[test]
 fn membership_changes_are_safe() {
     for (bounds, changes) in [leaving(), joining()] {
         let report = explore(&bounds, &changes, &mut |_, _| {});
-        assert!(report.complete && report.found.is_none(), "{report:?}");
+        assert_passed(&report);
         assert!(report.distinct > 500, "{report:?}");
     }
 }
@@ -43,7 +49,7 @@ fn membership_changes_are_safe_with_snapshots_and_transfers() {
     changes.transfers = 1;
     changes.snapshots = 1;
     let report = explore(&Bounds { crashes: 0, lapses: 1, ..bounds }, &changes, &mut |_, _| {});
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
 }
 
 #[test]
@@ -56,7 +62,7 @@ fn transfers_after_stalls_are_safe_with_a_read() {
         explore(&bounds, &changes, &mut |_, _| {})
     };
     let report = search(2);
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
     assert!(report.distinct > search(1).distinct, "{report:?}");
 }
 
@@ -65,5 +71,5 @@ fn removed_leader_may_lead_until_its_transfer() {
     let (bounds, changes) = leaving();
     let bounds = Bounds { crashes: 0, lapses: 1, entries: 1, beats: 1, ..bounds };
     let report = explore(&bounds, &changes, &mut |_, _| {});
-    assert!(report.complete && report.found.is_none(), "{report:?}");
+    assert_passed(&report);
 }

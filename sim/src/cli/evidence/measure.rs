@@ -96,6 +96,9 @@ fn lost_by_cause(name: &str) -> Result<Row, String> {
 }
 
 fn explored(report: &Value) -> Result<Row, String> {
+    if !report["inconclusive"].is_null() {
+        return Err(format!("the search is inconclusive: {}", report["inconclusive"]));
+    }
     match report["distinct"].as_u64() {
         Some(states) if report["complete"] == true && report["violation"].is_null() => {
             Ok(row([(EXPLORED, grouped(states))]))

@@ -1,6 +1,7 @@
 //! Searches for an injected bug with the simulator that was built from it.
 
 use super::child::{self, End, Finished, HANG_TIMEOUT, Limit};
+use crate::cli::coverage::INCONCLUSIVE;
 use holdfast_sim::choices::number_of;
 use holdfast_sim::mutants::{Detect, hunter};
 use serde_json::Value;
@@ -114,6 +115,11 @@ fn campaign(
             effort.budget.map_or(Limit::Wall(HANG_TIMEOUT * chunks), |all| Limit::Cpu(all - used));
         let finished = child::run(program, &words, limit)?;
         used += finished.time;
+        if is_inconclusive(&finished) && (from..to) != seeds {
+            // Other seeds may deliver what this piece has not, so only the whole range can tell.
+            (from, size) = (seeds.start, u64::MAX);
+            continue;
+        }
         let output = format!("{}\n{}", finished.stdout, finished.stderr);
         let (property, seed) = match (crashed(&finished, &words)?, finished.end) {
             (Some(how), _) => (how, None),
@@ -137,8 +143,17 @@ fn campaign(
     Ok(None)
 }
 
-/// How a process failed without a report, if it did.
+fn is_inconclusive(finished: &Finished) -> bool {
+    matches!(finished.end, End::Exited(status) if status.code() == Some(INCONCLUSIVE.into()))
+}
+
+/// How a process failed without a report, if it did. An inconclusive check is an error, because it
+/// has neither detected a mutant nor passed a variant.
 fn crashed(finished: &Finished, words: &[String]) -> Result<Option<&'static str>, String> {
+    if is_inconclusive(finished) {
+        let verdict = finished.stderr.lines().last().unwrap_or_default();
+        return Err(format!("{}: {verdict}", words.join(" ")));
+    }
     match finished.end {
         End::Hung => Ok(Some("hang")),
         End::OutOfMemory => Ok(Some("out-of-memory")),
@@ -179,16 +194,36 @@ fn once(
 mod tests {
     use super::*;
 
-    /// The node simulator is only known by its command line, so a script stands in for it.
-    #[test]
-    fn node_simulator_runs_in_chunks_until_one_fails() {
-        let program = std::env::temp_dir().join(format!("sim-node-{}", std::process::id()));
-        let script = "#!/bin/sh\n[ \"$*\" = 'run --seeds 3..7 --jobs 2' ] || exit 0\n\
-            echo 'seed 5 failed: rights: n1 wrote' >&2\nexit 1\n";
+    /// Writes a script that stands in for a simulator.
+    fn stand_in(name: &str, script: &str) -> std::path::PathBuf {
+        let program = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
         // Another test's child could inherit a file that this process writes, which then cannot be executed.
         let mut write = std::process::Command::new("sh");
         write.args(["-c", r#"printf %s "$0" >"$1" && chmod 700 "$1""#, script]).arg(&program);
         assert!(write.status().expect("a shell").success());
+        program
+    }
+
+    #[test]
+    fn inconclusive_piece_leaves_the_verdict_to_the_whole_range() {
+        let script =
+            "#!/bin/sh\n[ \"$3\" = 0..9 ] && exit 0\necho 'INCONCLUSIVE vote' >&2\nexit 4\n";
+        let program = stand_in("sim-inconclusive", script);
+        let effort = Effort { jobs: 1, budget: None };
+        let passed = campaign(&program, "default", 0..9, effort);
+        let inconclusive = campaign(&program, "default", 0..8, effort);
+        std::fs::remove_file(&program).expect("it is there");
+        assert!(passed.expect("the whole range passes").is_none());
+        let why = inconclusive.expect_err("it is no verdict");
+        assert!(why.contains("0..8") && why.ends_with("INCONCLUSIVE vote"), "{why}");
+    }
+
+    /// The node simulator is only known by its command line, so a script stands in for it.
+    #[test]
+    fn node_simulator_runs_in_chunks_until_one_fails() {
+        let script = "#!/bin/sh\n[ \"$*\" = 'run --seeds 3..7 --jobs 2' ] || exit 0\n\
+            echo 'seed 5 failed: rights: n1 wrote' >&2\nexit 1\n";
+        let program = stand_in("sim-node", script);
         let effort = Effort { jobs: 2, budget: Some(HANG_TIMEOUT) };
         let search = |seeds| campaign(&program, hunter::NODE_SIMULATOR, seeds, effort);
         let (found, missed) = (search(0..100), search(0..3));

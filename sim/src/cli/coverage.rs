@@ -1,0 +1,103 @@
+//! What `run` and `explore` have covered, and their verdict if that is too little.
+
+use super::{Exit, fail};
+use clap::Args;
+use holdfast_consensus::marks::MARKS;
+use holdfast_sim::marks::EVENTS;
+use holdfast_sim::profile::Trigger;
+use holdfast_sim::traffic::{Counts, Traffic};
+use holdfast_sim::world::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
+use serde_json::{Value, json};
+
+/// Exit status of a check that found no violation, but did not cover what it must.
+pub(crate) const INCONCLUSIVE: u8 = 4;
+
+/// The coverage points that the user names.
+#[derive(Args)]
+pub(super) struct RequiredMarks {
+    /// Exit 4 if this coverage point (mark) is never reached. Can be repeated.
+    #[arg(long, value_name = "MARK", value_parser = parse_mark)]
+    require_mark: Vec<&'static str>,
+}
+
+/// The coverage points of the replicas and of the targeted faults.
+pub(super) fn protocol_marks() -> impl Iterator<Item = &'static str> {
+    let aims = Trigger::ALL.iter().map(|trigger| trigger.mark());
+    MARKS.iter().chain(EVENTS).copied().chain(aims)
+}
+
+/// The coverage points of `run --commands`.
+pub(super) fn command_marks() -> impl Iterator<Item = &'static str> {
+    let marks = EFFECTS.iter().map(|(_, mark)| *mark).chain([HELD_BACK, UPGRADED]);
+    marks.chain(HISTORY_MARKS.iter().copied())
+}
+
+fn parse_mark(name: &str) -> Result<&'static str, &'static str> {
+    let known = protocol_marks().chain(command_marks()).find(|mark| *mark == name);
+    known.ok_or("unknown coverage point; `run --seeds 0 --json` lists them under `marks`")
+}
+
+/// The reasons why a check without a violation is not a pass.
+#[derive(Default)]
+pub(super) struct Gaps {
+    undelivered: Vec<&'static str>,
+    unreached: Vec<&'static str>,
+}
+
+impl Gaps {
+    pub(super) fn new(
+        undelivered: Vec<&'static str>,
+        required: &RequiredMarks,
+        is_reached: impl Fn(&str) -> bool,
+    ) -> Self {
+        let marks = required.require_mark.iter().copied();
+        Self { undelivered, unreached: marks.filter(|mark| !is_reached(mark)).collect() }
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.undelivered.is_empty() && self.unreached.is_empty()
+    }
+
+    pub(super) fn as_json(&self) -> Value {
+        if self.is_empty() {
+            return Value::Null;
+        }
+        json!({ "undelivered": self.undelivered, "unreached": self.unreached })
+    }
+
+    /// Ends a command that found no violation. `remedy` says how to cover more.
+    pub(super) fn verdict(&self, remedy: &str) -> Exit {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let gaps =
+            [("sent but never delivered", &self.undelivered), ("never reached", &self.unreached)];
+        let gaps = gaps.iter().filter(|(_, names)| !names.is_empty());
+        let gaps = Vec::from_iter(gaps.map(|(gap, names)| format!("{gap}: {}", names.join(", "))));
+        Err(fail(INCONCLUSIVE, format!("INCONCLUSIVE {}; {remedy}", gaps.join("; "))))
+    }
+}
+
+pub(super) fn messages_as_json(messages: &Traffic) -> Value {
+    let kinds = messages.kinds().map(|(kind, Counts { sent, delivered, discarded, .. })| {
+        (kind, json!({ "sent": sent, "delivered": delivered, "discarded": discarded }))
+    });
+    kinds.collect()
+}
+
+/// Returns a table of the kinds that were sent, and a line that names the others.
+pub(super) fn messages_as_lines(messages: &Traffic) -> Vec<String> {
+    let mut lines = vec!["messages                 sent    delivered    discarded".to_owned()];
+    let mut unsent = Vec::new();
+    for (kind, Counts { sent, delivered, discarded, .. }) in messages.kinds() {
+        if sent == 0 {
+            unsent.push(kind);
+        } else {
+            lines.push(format!("  {kind:<18}{sent:>9} {delivered:>12} {discarded:>12}"));
+        }
+    }
+    if !unsent.is_empty() {
+        lines.push(format!("  never sent: {}", unsent.join(", ")));
+    }
+    lines
+}

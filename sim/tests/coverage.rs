@@ -1,0 +1,101 @@
+//! A pass says what it covered, and a check that covered too little is not a pass.
+
+use crate::common::command::run;
+use serde_json::{Value, json};
+
+const PASS: &str = "every property held";
+const INCONCLUSIVE: i32 = 4;
+/// One election and one command.
+const SMALL: &str = "explore --nodes 2 --terms 1 --timeouts 1 --crashes 0";
+
+/// Returns the exit status and all output.
+fn text(request: &str) -> (i32, String) {
+    let output = run(request);
+    let all = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
+    (output.status.code().expect("no signal"), all)
+}
+
+fn report(request: &str) -> (i32, Value) {
+    let output = run(&format!("{request} --json"));
+    let report = serde_json::from_slice(&output.stdout).expect("JSON");
+    (output.status.code().expect("no signal"), report)
+}
+
+#[test]
+fn search_that_passes_lists_its_messages() {
+    let (status, output) = text(SMALL);
+    assert_eq!(status, 0, "{output}");
+    for expected in [PASS, "\n  append-reply ", "never sent: ", "timeout-now, "] {
+        assert!(output.contains(expected), "{expected}:\n{output}");
+    }
+}
+
+#[test]
+fn search_is_inconclusive_if_a_bound_keeps_a_kind_from_its_receiver() {
+    for (bounds, kind) in [
+        ("--depth 1", "pre-vote"),
+        ("--in-flight 1", "pre-vote"),
+        ("--voters 3 --terms 0 --entries 0 --crashes 0", "vote"),
+    ] {
+        let (status, output) = text(&format!("explore {bounds}"));
+        assert!(!output.contains(PASS), "{bounds}:\n{output}");
+        let (_, gaps) = output.split_once("INCONCLUSIVE sent but never delivered: ").expect(bounds);
+        assert!(gaps.split([',', ';']).any(|it| it.trim() == kind), "{bounds}:\n{output}");
+        assert_eq!(status, INCONCLUSIVE, "{bounds}");
+    }
+}
+
+#[test]
+fn search_may_discard_every_pre_vote_rejection() {
+    let (status, report) = report("explore --voters 3 --timeouts 1 --entries 1 --crashes 0");
+    let rejections = &report["messages"]["pre-vote-rejection"];
+    assert!(rejections["sent"].as_u64() > Some(0), "{report}");
+    assert_eq!(rejections["discarded"], rejections["sent"]);
+    assert_eq!((status, &report["inconclusive"]), (0, &Value::Null));
+}
+
+#[test]
+fn search_may_omit_a_message_whose_election_exceeds_the_terms() {
+    let search = "explore --nodes 2 --terms 1 --entries 0 --crashes 0";
+    let (status, complete) = report(search);
+    let transfers = &complete["messages"]["timeout-now"];
+    assert!(transfers["sent"].as_u64() > Some(0) && transfers["delivered"] == 0, "{complete}");
+    assert_eq!(status, 0);
+    // At some smaller depth, the message is still in flight.
+    let mut gaps = (1..20).map(|depth| report(&format!("{search} --depth {depth}")).1);
+    let is_missed = |report: Value| {
+        let kinds = report["inconclusive"]["undelivered"].as_array();
+        kinds.is_some_and(|kinds| kinds.contains(&json!("timeout-now")))
+    };
+    assert!(gaps.any(is_missed));
+}
+
+#[test]
+fn search_must_reach_the_named_marks() {
+    let reached = "--require-mark event-stepped-down-lost-quorum";
+    let search = "explore --nodes 2 --terms 1 --entries 0 --crashes 0";
+    assert_eq!(text(&format!("{search} {reached}")).0, 0);
+    let (status, report) = report(&format!("{search} {reached} --require-mark event-repaired"));
+    assert_eq!(status, INCONCLUSIVE);
+    let gaps = json!({ "undelivered": [], "unreached": ["event-repaired"] });
+    assert_eq!(report["inconclusive"], gaps);
+}
+
+#[test]
+fn unknown_mark_is_rejected_before_the_check() {
+    let (status, output) = text(&format!("{SMALL} --require-mark typo"));
+    assert_eq!(status, 2);
+    assert!(output.contains("unknown coverage point"), "{output}");
+}
+
+#[test]
+fn campaign_counts_its_messages_and_must_reach_the_named_marks() {
+    let marks = "--require-mark event-stepped-down-higher-term --require-mark unexpected-spare";
+    let (status, report) = report(&format!("run --seeds 1 {marks}"));
+    let count = |what: &str| report["messages"]["heartbeat"][what].as_u64().expect("a count");
+    assert!(count("delivered") > 0 && count("discarded") > 0, "{report}");
+    assert!(count("delivered") + count("discarded") <= count("sent"), "{report}");
+    assert_eq!(status, INCONCLUSIVE);
+    let gaps = json!({ "undelivered": [], "unreached": ["unexpected-spare"] });
+    assert_eq!(report["inconclusive"], gaps);
+}
