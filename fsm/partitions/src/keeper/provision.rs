@@ -43,6 +43,10 @@ enum Source {
     Lost,
 }
 
+/// The most directories that are created before the inventory is stored. If a crash loses the record of a directory,
+/// a later loss of that directory goes unnoticed, so this window must not grow with the pass.
+const UNRECORDED_MAX: usize = 256;
+
 const fn age(copy: &CopyStamp) -> (u64, u64) {
     (copy.placed.epoch, copy.placed.incarnation)
 }
@@ -67,6 +71,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             BTreeMap::from_iter(self.storage.list()?.into_iter().map(|it| (it.place, it.stamp)));
         let stock = self.stock(live.values().flatten())?;
         let (mut inventory, mut result) = (stored.clone(), Shortfall::default());
+        let mut unrecorded = 0;
         wanted.sort_by_key(|it| age(&it.copy));
         for wanted @ Wanted { copy, length } in &wanted {
             let (place, is_inherited) = (Place::of(copy), copy.placed.epoch != epoch);
@@ -89,6 +94,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 Source::Empty if creates == 0 => Err(None),
                 Source::Empty => {
                     creates -= 1;
+                    unrecorded += 1;
                     self.make(copy).map(|()| true).map_err(Some)
                 }
             };
@@ -108,6 +114,10 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             {
                 let through = inventory.created.entry(copy.placed.epoch).or_default();
                 *through = copy.placed.incarnation.max(*through);
+            }
+            if unrecorded == UNRECORDED_MAX {
+                unrecorded = 0;
+                result.failed = result.failed.or(self.storage.store_inventory(&inventory).err());
             }
         }
         let left = live

@@ -232,3 +232,29 @@ proptest! {
         check(&case, fails_after, loses_power).expect("the disk works");
     }
 }
+
+#[test]
+fn directory_from_a_long_interrupted_pass_is_reported_lost() -> Fallible<()> {
+    const COPIES: u32 = 1_000;
+    let placed = |partition| {
+        let mut stamp = copy(partition);
+        stamp.placed.incarnation += u64::from(partition);
+        stamp
+    };
+    let pass = |storage, creates| {
+        let wanted = (0..COPIES).map(|it| Wanted { copy: placed(it), length: Some(0) });
+        let reconciler = Reconciler::new(storage, Fixed(Ok(empty())), Node::default());
+        reconciler.provide(wanted.collect(), creates, &Clone::clone, &|_| true)
+    };
+    let disk = MemDisk::new();
+    let storage = open(&disk);
+    disk.set_fuse(Some(5_000));
+    assert!(pass(storage, usize::MAX)?.failed.is_some(), "the power fails during the pass");
+    let disk = disk.crash(&mut LoseAll);
+    disk.set_fuse(None);
+    assert!(open(&disk).list()?.len() > 256, "the pass was long");
+
+    disk.rename(&Place::of(&placed(0)).dir(), "elsewhere")?;
+    assert_eq!(pass(open(&disk), 0)?.lost, [placed(0)]);
+    Ok(())
+}
