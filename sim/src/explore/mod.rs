@@ -23,8 +23,9 @@
 //! - Responses arrive immediately. A delayed response counts as a loss.
 //! - A write is durable immediately, or the member crashes first.
 //! - A pre-candidate receives either all granted pre-votes or none. Rejections are discarded, and
-//!   so is the request that a competing pre-candidate repeats in response. If a voter does anything
-//!   else with a pre-vote, the search takes that step with all its messages.
+//!   so is the request that a competing pre-candidate repeats in response. A voter that only replies
+//!   keeps its old state, so a change that it makes in memory alone is lost. If it writes, commits,
+//!   leads or sends anything else, the search takes that step with all its messages.
 //! - Losing a message is free, so a state is skipped if it was already seen with a superset of its
 //!   messages.
 //!

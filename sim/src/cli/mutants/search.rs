@@ -105,6 +105,8 @@ fn campaign(
     let steers = name == hunter::EVERYTHING;
     let (mut from, mut size) = (seeds.start, if steers { u64::MAX } else { 1 });
     let mut used = Duration::ZERO;
+    // The error of an inconclusive piece. It stands unless a run of the whole range finishes.
+    let mut unsettled = None;
     while from < seeds.end && effort.budget.is_none_or(|budget| used < budget) {
         let to = seeds.end.min(from.saturating_add(size));
         let (range, jobs) = (format!("{from}..{to}"), effort.jobs.to_string());
@@ -118,6 +120,7 @@ fn campaign(
         if is_inconclusive(&finished) && (from..to) != seeds {
             // Other seeds may deliver what this piece has not, so only the whole range can tell.
             (from, size) = (seeds.start, u64::MAX);
+            unsettled = crashed(&finished, &words).err();
             continue;
         }
         let output = format!("{}\n{}", finished.stdout, finished.stderr);
@@ -125,7 +128,8 @@ fn campaign(
             (Some(how), _) => (how, None),
             (None, End::Exited(status)) if !status.success() => hunter::first_failure(&output)
                 .map_or(("unnamed", None), |(seed, property)| (property, Some(seed))),
-            _ => {
+            (None, end) => {
+                unsettled = unsettled.filter(|_| !matches!(end, End::Exited(_)));
                 (from, size) = (to, size.saturating_mul(2).min(CHUNK));
                 continue;
             }
@@ -140,7 +144,7 @@ fn campaign(
         let (property, seconds) = (property.to_owned(), used.as_secs_f64());
         return Ok(Some(Detection { property, seeds, seed, seconds, command }));
     }
-    Ok(None)
+    unsettled.map_or(Ok(None), Err)
 }
 
 fn is_inconclusive(finished: &Finished) -> bool {
