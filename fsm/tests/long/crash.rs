@@ -46,7 +46,7 @@ fn crash_at_every_point(all: &Entries) {
             machine.view().verify_digest().unwrap_or_else(|e| panic!("{why}: {e}"));
             feed(&mut machine, all, 11);
             assert_eq!(machine.applied().digest, want[100], "{why}");
-            machine.checkpoint().unwrap();
+            machine.checkpoint().expect("the disk works again");
         }
         if !blown {
             break;
@@ -78,8 +78,8 @@ fn crash_at_every_point_of_an_install(all: &Entries) {
         for mut loss in losses(fuse) {
             let disk = MemDisk::new();
             let mut machine = open(&disk);
-            machine.apply(&all.take(30), &mut Vec::new()).unwrap();
-            machine.checkpoint().unwrap();
+            machine.apply(&all.take(30), &mut Vec::new()).expect("the disk works");
+            machine.checkpoint().expect("the disk works");
             disk.set_fuse(Some(fuse));
             let install = |machine: &mut Metastore<MemDisk>| -> Result<(), StoreFault> {
                 let mut sink = machine.restore(&meta)?;
@@ -97,7 +97,7 @@ fn crash_at_every_point_of_an_install(all: &Entries) {
             assert!([30, 120].contains(&last), "fuse {fuse}: at {last}");
             assert!(!done || last == 120, "an adopted state is durable");
             seen[usize::from(last == 120)] += 1;
-            machine.view().verify_digest().unwrap();
+            machine.view().verify_digest().expect("the digest matches the rows");
             feed(&mut machine, all, 50);
             assert_eq!(machine.applied().digest, want[160], "fuse {fuse}");
             assert_eq!(crashed.files().len(), 1, "leftovers are removed");
