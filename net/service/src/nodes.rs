@@ -188,7 +188,7 @@ impl ClusterView {
         let row = self.ownership.moving.iter().find(|row| from(&row.owner.node));
         row.and_then(|row| Some((row, row.target.as_ref()?))).map_or_else(
             || {
-                "; none is moving now. If that lasts, `holdfast health` shows whether a repair holds them up"
+                "; none is moving now. If that lasts, `holdfast health` shows whether a partition needs a repair"
                     .to_owned()
             },
             |(row, to)| {
