@@ -72,6 +72,13 @@ impl LogClock {
 }
 
 impl Core {
+    /// Moves the log clock forward to `time`. This breaks the invariant above, unless no time passes for anyone else.
+    pub(crate) fn skip_log_time(&mut self, now: Micros, time: Micros) {
+        let clock = &mut self.shared.log_clock;
+        clock.advance(&self.shared.log, now);
+        clock.time = clock.time.max(time);
+    }
+
     /// Decides how long the log clock runs if no further input arrives.
     pub(crate) fn extend_log_clock(&mut self) {
         let contact_at = match self.role {

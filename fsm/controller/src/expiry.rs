@@ -4,7 +4,8 @@
 //! log time of that entry. Keys therefore expire on an idle cluster too, in one order with all other
 //! changes.
 
-use crate::{Action, Context, Duty, EntryTime, Event, Observation, Proposal, Reply, Step};
+use crate::{Action, Context, Duty, Event, Observation, Proposal, Reply, Step};
+use holdfast_consensus::duty::log_clock::EntryTime;
 use holdfast_consensus::{LogId, Micros};
 use holdfast_fsm::expire::{EXPIRED_MAX, Expire, ExpireAnswer, Expired};
 
@@ -17,7 +18,7 @@ pub(crate) const RECORD_EVERY: Micros = 5_000_000;
 /// The expiry duty. It proposes a key when the estimate of log time reaches the end of its TTL.
 ///
 /// It runs on followers too. Its request asks the host to pass an entry to the
-/// [`LogClock`](crate::LogClock) that provides [`Observation::log_time`].
+/// [`LogClock`](holdfast_consensus::duty::log_clock::LogClock) that provides [`Observation::log_time`].
 #[derive(Debug, Default)]
 pub struct Expiry {
     /// The applied entry at which `upcoming` was read.

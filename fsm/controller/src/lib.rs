@@ -37,7 +37,6 @@ pub mod command_line;
 mod duty;
 pub mod expiry;
 pub mod history;
-mod log_clock;
 pub mod member_changes;
 pub mod move_gate;
 pub mod moves;
@@ -55,5 +54,4 @@ mod separation;
 pub mod takeover;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
-pub use log_clock::{EntryTime, LogClock};
 pub use observation::{Observation, Peer};

@@ -17,7 +17,7 @@ pub struct Observation {
     pub now: Micros,
     /// The node's wall clock, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The node's [estimate](crate::LogClock) of the metadata group's log time.
+    /// The node's [estimate](holdfast_consensus::duty::log_clock::LogClock) of the metadata group's log time.
     pub log_time: Micros,
     /// The longest election timeout.
     pub election_timeout: Micros,

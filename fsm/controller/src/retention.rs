@@ -1,6 +1,7 @@
 //! Removes stream events that have passed their retention. It runs in the streams group.
 
-use crate::{Action, Context, Duty, EntryTime, Event, LogClock, Proposal, Reply, Step};
+use crate::{Action, Context, Duty, Event, Proposal, Reply, Step};
+use holdfast_consensus::duty::log_clock::{EntryTime, LogClock};
 use holdfast_consensus::{Index, Micros};
 use holdfast_fsm::OnceAnswer;
 use holdfast_fsm::streams::{REMOVED_MAX, StreamAnswer};

@@ -11,12 +11,12 @@ use std::time::Duration;
 ///
 /// The state, commands and replies are stored as CBOR with their field and variant names. Any type that survives a round
 /// trip through `serde_json` works, up to 512 levels of nesting. A later version may add a field with `#[serde(default)]`, add or reorder variants,
-/// and rename with `#[serde(alias)]`. [`Application::migrate`] covers other changes. A build that would drop a stored
+/// and rename with `#[serde(alias)]`. [`App::migrate`] covers other changes. A build that would drop a stored
 /// field does not start.
 ///
 /// Members compare a hash of what the state serializes. It depends on the order of a `Vec`, a `VecDeque` or a slice, and
 /// of no other collection. So do not serialize a `HashMap` through a `Vec`.
-pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait App: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;
     /// The response to a command.
@@ -56,9 +56,31 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     /// command with a reply. A panic stops every member, and recurs after a restart until you deploy a fix.
     fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Reply;
 
+    /// The next [log time](Context::time) at which the state needs [`Self::deadline_command`], such as the end of the
+    /// earliest lease. `version` is the [cluster's version](Context::version).
+    ///
+    /// The leader commits that command once the deadline has passed. Every member calls this method again at that entry,
+    /// and applies the command only if a deadline is still due. So the command never runs early, twice, or for a deadline
+    /// that another command has removed. A restart of all members delays it by at most five seconds plus the outage.
+    ///
+    /// The rules of [`Self::apply`] hold here too. It runs after every batch of commands, so keep it cheap.
+    fn deadline(&self, version: u16) -> Option<Duration> {
+        let _ = version;
+        None
+    }
+
+    /// The command for a [deadline](Self::deadline). It must handle what is due at [`Context::time`], so that the
+    /// deadline moves or disappears. Otherwise the leader keeps committing it.
+    ///
+    /// In the upgrade that adds this method, deadlines start once the cluster has moved to the new version. Later
+    /// versions must keep it, like any command that the log may hold.
+    fn deadline_command() -> Option<Self::Command> {
+        None
+    }
+
     /// Converts the state when the cluster moves to [`Context::version`]. It runs at the same log index on all members,
     /// once for each version in ascending order, and before any command that needs that version. It does not run for the
-    /// version that has created the cluster. The rules of [`Application::apply`] hold here too.
+    /// version that has created the cluster. The rules of [`App::apply`] hold here too.
     ///
     /// This version must still write the fields that it reads. Every member first tries it on a copy, at its start and
     /// before the cluster moves. A panic there keeps the cluster at its version.
@@ -74,8 +96,9 @@ pub trait Application: Default + Serialize + DeserializeOwned + Send + Sync + 's
     }
 }
 
+#[doc(hidden)]
 #[diagnostic::do_not_recommend]
-impl<A: crate::App> Application for A {
+impl<A: crate::App> App for A {
     type Command = A::Command;
     type Reply = A::Reply;
 
@@ -108,7 +131,7 @@ impl Context {
         Self { version, ..self }
     }
 
-    /// The cluster's [`VERSION`](Application::VERSION). It stays the old one until every member runs the new one.
+    /// The cluster's [`VERSION`](App::VERSION). It stays the old one until every member runs the new one.
     #[must_use]
     pub const fn version(&self) -> u16 {
         self.version

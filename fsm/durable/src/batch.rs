@@ -85,6 +85,7 @@ impl<'a, A: Protocol> Batch<'a, A> {
         executor: &mut impl Executor<A>,
     ) -> Result<Executed<'a>, StoreFault> {
         let mut executed = Vec::new();
+        let last = self.entries.last().map(|(entry, _)| *entry);
         for (entry, command) in self.entries {
             let index = entry.id.index;
             if let Some(Command { bytes, needs, operation }) = command {
@@ -96,6 +97,9 @@ impl<'a, A: Protocol> Batch<'a, A> {
                 executed.push(Outcome { index, bytes, result, effect });
             }
             state.metadata.advance(entry);
+        }
+        if let Some(last) = last {
+            state.deadline = with_index(last, || state.deadline_at(last, executor))?;
         }
         Ok(Executed(executed))
     }

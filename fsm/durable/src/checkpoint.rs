@@ -1,6 +1,6 @@
 //! The checkpoint file.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::format::LoadError;
 use crate::state::State;
 use holdfast_consensus::fault::StoreFault;
@@ -57,7 +57,7 @@ pub(crate) fn check_not_diverged(disk: &impl Disk) -> Result<(), StoreFault> {
 /// Loads the checkpoint, or returns the initial state if there is none. It changes no file, because
 /// the member may turn out to be fenced.
 /// The second value is the size of the file.
-pub(crate) fn load<A: Application>(disk: &impl Disk) -> Result<(State<A>, u64), StoreFault> {
+pub(crate) fn load<A: App>(disk: &impl Disk) -> Result<(State<A>, u64), StoreFault> {
     check_not_diverged(disk)?;
     let read = |path| atomic_file::read(disk, path, u64::MAX).map_err(|e| fault("read", path, &e));
     let initial = || Ok((State::new(A::default()), 0));

@@ -24,7 +24,7 @@
 //! hash of `VERSION` and of the types), and the checksums of the names in the command type. A
 //! *capture* is an entry at which every member hashes its state, for a later comparison.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::cbor::{self, Encoder, Excerpts, inspect};
 use crate::encoding::{self, invalid};
 use crate::hash::named_hash;
@@ -122,7 +122,7 @@ pub(crate) struct Unverified<A> {
     application: PhantomData<fn() -> A>,
 }
 
-impl<A: Application> Unverified<A> {
+impl<A: App> Unverified<A> {
     /// Verifies the `len` bytes that were written, and returns those to append. `open` reads them from an offset.
     pub(crate) fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
         let (open, len) = (
@@ -172,7 +172,7 @@ impl<A: Application> Unverified<A> {
     }
 }
 
-impl<A: Application> State<A> {
+impl<A: App> State<A> {
     /// Serializes the state. Whether it can be loaded depends on its values, so that is verified every time.
     pub(crate) fn write(&self, output: &mut dyn Write) -> io::Result<Unverified<A>> {
         let recorded = self.types.recorded.as_ref();
@@ -306,7 +306,7 @@ pub(crate) fn check_build<A: Protocol>(
 }
 
 /// The limit of nesting for a state that was loaded.
-fn depth_max<A: Application>(app: &A) -> usize {
+fn depth_max<A: App>(app: &A) -> usize {
     match Encoder::stream(&mut io::sink(), app, cbor::DEPTH_MAX) {
         Ok(Ok(_)) => cbor::DEPTH_MAX,
         _ => usize::MAX,
@@ -316,7 +316,7 @@ fn depth_max<A: Application>(app: &A) -> usize {
 /// Invariant: a checkpoint before a pending migration keeps everything that this migration reads. With
 /// `skip_serializing`, a build may discard a field only from the version before it. Older data may need a migration
 /// that the build no longer has.
-fn decode_state<A: Application>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
+fn decode_state<A: App>(bytes: &[u8], metadata: &Metadata) -> cbor::Result<A> {
     let (app, changed) = value::read::<A>(bytes)?;
     let pending = trial::pending::<A>(metadata);
     let Some(item) = changed.as_deref().filter(|_| !pending.is_empty()) else { return Ok(app) };

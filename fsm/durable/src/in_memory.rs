@@ -1,20 +1,26 @@
 //! The steps that are specific to a state in memory.
 
-use crate::application::{Application, Context};
+use crate::application::{App, Context};
 use crate::cbor;
 use crate::entry::Initial;
 use crate::examiner::Work;
 use crate::format::Unverified;
 use crate::state::{CapturedHash, Effect, Executor, Halt, State};
 use crate::view::View;
+use holdfast_consensus::fault::StoreFault;
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) struct InMemory;
 
-impl<A: Application> Executor<A> for InMemory {
+impl<A: App> Executor<A> for InMemory {
     fn apply(&mut self, app: &mut A, command: A::Command, at: &Context) -> Result<A::Reply, Halt> {
         Ok(app.apply(command, at))
+    }
+
+    fn deadline(&self, app: &A, at: &Context) -> Result<Option<Duration>, StoreFault> {
+        Ok(app.deadline(at.version()))
     }
 
     fn initialize(
@@ -59,7 +65,7 @@ impl<A: Application> Executor<A> for InMemory {
     }
 }
 
-impl<A: Application> State<A> {
+impl<A: App> State<A> {
     pub(crate) fn cheap_clone(&self) -> Option<Self> {
         Some(Self {
             app: self.app.cheap_clone()?,
@@ -70,11 +76,12 @@ impl<A: Application> State<A> {
             is_suspect: Arc::clone(&self.is_suspect),
             depth_max: self.depth_max,
             previous: None,
+            deadline: self.deadline,
         })
     }
 }
 
-impl<A: Application> View<A> {
+impl<A: App> View<A> {
     /// Writes the state in the format of a checkpoint.
     pub(crate) fn export(&self, output: &mut impl Write) -> io::Result<Unverified<A>> {
         let state = self.lock().map_err(io::Error::other)?;

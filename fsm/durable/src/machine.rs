@@ -1,6 +1,6 @@
 //! The [`StateMachine`] implementation.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::batch::Batch;
 use crate::in_memory::InMemory;
 use crate::snapshot::{check_content, check_type};
@@ -36,7 +36,7 @@ enum Writer {
 ///
 /// A checkpoint needs free space for a second copy of that file. If it fails, the previous
 /// checkpoint and the state in memory stay intact, and the replica retries.
-pub struct Durable<A: Application, D: Disk> {
+pub struct Durable<A: App, D: Disk> {
     disk: D,
     view: View<A>,
     /// The last entry of the newest checkpoint that is known to be durable.
@@ -56,7 +56,7 @@ impl From<Poisoned> for StoreFault {
     }
 }
 
-impl<A: Application, D: Disk> Durable<A, D> {
+impl<A: App, D: Disk> Durable<A, D> {
     /// Opens the state machine at its last checkpoint. `disk` is the group's directory, and the
     /// checkpoint is `store/checkpoint` in it. The caller must hold the directory's lock. Opening
     /// creates, changes and removes nothing.
@@ -131,7 +131,7 @@ impl<A: Application, D: Disk> Durable<A, D> {
     }
 }
 
-impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
+impl<A: App, D: Disk> StateMachine for Durable<A, D> {
     type View = View<A>;
     type Image = Image;
     type Restore = Restore;
@@ -241,7 +241,7 @@ impl<A: Application, D: Disk> StateMachine for Durable<A, D> {
     }
 }
 
-impl<A: Application, D: Disk> Drop for Durable<A, D> {
+impl<A: App, D: Disk> Drop for Durable<A, D> {
     /// Waits for the checkpoint in progress, which must not write after the directory is unlocked.
     /// Its result does not matter: the log still holds every entry after the previous checkpoint.
     fn drop(&mut self) {

@@ -1,6 +1,6 @@
 //! What a host needs of a state, in memory or in a database.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::backup::{BackupCall, Content, Loaded};
 use crate::cursor::{Cursor, Input};
 use crate::format::LoadError;
@@ -27,7 +27,7 @@ pub(crate) trait Stored: Protocol {
     fn trial(state: &State<Self>, lease: &Lease) -> Result<(), TrialError>;
 }
 
-/// A state that a host can replicate: any [`Application`], or [`OnDisk`](crate::store::OnDisk) for a
+/// A state that a host can replicate: any [`App`], or [`OnDisk`](crate::store::OnDisk) for a
 /// [`Store`](crate::store::Store). You do not implement it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a state that Holdfast can replicate",
@@ -64,7 +64,7 @@ pub trait Replicated: Protocol + Stored {
     fn write_backup(view: &View<Self>, file: &RealFile, call: &BackupCall) -> io::Result<LogId>;
 }
 
-impl<A: Application> Stored for A {
+impl<A: App> Stored for A {
     fn load_snapshot(content: &mut dyn Read) -> Result<State<Self>, LoadError> {
         let mut bytes = Vec::new();
         content.read_to_end(&mut bytes)?;
@@ -83,7 +83,7 @@ impl<A: Application> Stored for A {
 }
 
 #[diagnostic::do_not_recommend]
-impl<A: Application> Replicated for A {
+impl<A: App> Replicated for A {
     type Machine = Durable<A, RealDisk>;
     type Preview = Durable<A, Overlay<RealDisk>>;
 

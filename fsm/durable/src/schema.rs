@@ -18,6 +18,10 @@ type Result<T> = std::result::Result<T, Error>;
 /// Ends an attempt of a [`Trace`]. Nobody reads the error, so any will do.
 const STOP: Error = Error::UnsupportedDeserAny;
 
+/// A build with a command for deadlines lists this name among its commands. Earlier releases can thus read its schema,
+/// and the schema of any other build is as they have recorded it.
+const DEADLINES: &str = "holdfast deadlines";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schema {
     /// `NAME`, or else the name of the state's type.
@@ -38,8 +42,13 @@ type Parents<'a> = [&'a str; 2];
 
 impl Schema {
     pub(crate) fn of<A: Protocol>() -> Self {
-        let (state, command, reply) =
-            (Trace::of::<A>(), Trace::of::<A::Command>(), Trace::of::<A::Reply>());
+        let state = Trace::of::<A>();
+        let mut command = Trace::of::<A::Command>();
+        let reply = Trace::of::<A::Reply>();
+        if A::deadline_command().is_some() {
+            command.names.insert(Self::deadlines());
+            command.hash = mix(command.hash, checksum(DEADLINES).into());
+        }
         let rust_name = || type_name::<A>().split('<').next()?.rsplit(':').next();
         let has_explicit_name = !A::NAME.is_empty();
         let name = has_explicit_name.then_some(A::NAME).or(state.type_name).or_else(rust_name);
@@ -51,6 +60,15 @@ impl Schema {
                 .fold(A::VERSION.into(), mix),
             commands: command.names,
         }
+    }
+
+    fn deadlines() -> (u32, u32) {
+        (checksum(DEADLINES), checksum(DEADLINES))
+    }
+
+    /// True if the build has a command for deadlines.
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.commands.contains(&Self::deadlines())
     }
 
     /// What a member announces: the checksum of the name, and the fingerprint.

@@ -1,6 +1,6 @@
 //! Snapshots. Their content is the same as that of a checkpoint file.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::checkpoint;
 use crate::format::LoadError;
 use crate::protocol::Protocol;
@@ -28,10 +28,7 @@ pub struct Image {
 
 impl Image {
     /// Captures the state. A checkpoint of the same state can reuse the second value while the image exists.
-    pub(crate) fn of<A: Application, D: Disk>(
-        state: &State<A>,
-        disk: D,
-    ) -> (Self, Weak<SharedSpool<D>>) {
+    pub(crate) fn of<A: App, D: Disk>(state: &State<A>, disk: D) -> (Self, Weak<SharedSpool<D>>) {
         let spool = SharedSpool::new(Box::new(Self::spool(disk).capture(state)));
         let shared = Arc::downgrade(&spool);
         (Self::reading(spool), shared)

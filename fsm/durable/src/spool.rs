@@ -1,6 +1,6 @@
 //! A serialized state on its way to a checkpoint or a snapshot. A large one is kept in a file instead of in memory.
 
-use crate::application::Application;
+use crate::application::App;
 use crate::checkpoint::create;
 use crate::state::State;
 use holdfast_consensus::traits::SNAPSHOT_CHUNK_MAX;
@@ -52,7 +52,7 @@ impl<D: Disk> Spool<D> {
     }
 
     /// Captures the state, and returns the remaining work of serializing and verifying it, which needs no lock.
-    pub(crate) fn capture<A: Application>(
+    pub(crate) fn capture<A: App>(
         mut self,
         state: &State<A>,
     ) -> impl FnOnce() -> io::Result<Self> + Send + use<A, D> {

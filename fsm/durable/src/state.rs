@@ -6,7 +6,7 @@
 //! `hash.rs` defines that hash.
 //!
 //! The state's *newest entry type* is the highest type that it has applied. For this purpose, types
-//! 4 and 5 count as 256. Types 3 and 6 to 10 count as the type in the first two bytes of their
+//! 4 and 5 count as 256. Types 3 and 6 to 11 count as the type in the first two bytes of their
 //! payload.
 
 use crate::application::Context;
@@ -153,6 +153,7 @@ pub(crate) enum Halt {
 /// The steps that differ between a state in memory and one in a database.
 pub(crate) trait Executor<A: Protocol> {
     fn apply(&mut self, app: &mut A, command: A::Command, at: &Context) -> Result<A::Reply, Halt>;
+    fn deadline(&self, app: &A, at: &Context) -> Result<Option<Duration>, StoreFault>;
     /// Invariant: every replica applies the first command to the same state, whatever its build.
     fn initialize(
         &mut self,
@@ -206,6 +207,8 @@ pub(crate) struct State<A> {
     pub(crate) depth_max: usize,
     /// The types before the last upgrade that this process has applied, and the time of that entry.
     pub(crate) previous: Option<(Schema, Micros)>,
+    /// The application's deadline after the last batch. It is not stored, so it counts as due until a batch has run.
+    pub(crate) deadline: Option<Duration>,
 }
 
 impl<A: Protocol> State<A> {
@@ -220,6 +223,7 @@ impl<A: Protocol> State<A> {
             is_suspect,
             depth_max: cbor::DEPTH_MAX,
             previous: None,
+            deadline: Some(Duration::ZERO),
         }
     }
 
@@ -229,7 +233,7 @@ impl<A: Protocol> State<A> {
         recorded.is_some_and(|recorded| recorded.fingerprint != self.own.fingerprint)
     }
 
-    fn context(&self, entry: &Entry) -> Context {
+    pub(crate) fn context(&self, entry: &Entry) -> Context {
         let version = version_of(self.metadata.newest_type).unwrap_or(0);
         Context::new(entry.id.index.0, Duration::from_micros(entry.time)).with_version(version)
     }
@@ -249,6 +253,14 @@ impl<A: Protocol> State<A> {
                 let done = self.execute_command(entry, &request, command, executor)?;
                 (result, effect) = (Some(done.0), done.1);
             }
+            Operation::Deadline(command)
+                if self.is_deadline_due(entry, executor).map_err(Halt::Store)? =>
+            {
+                let done = self.execute_command(entry, &Request::DEADLINE, command, executor)?;
+                result = Some(done.0);
+                effect = done.1;
+            }
+            Operation::Deadline(_) => result = Some(entry::NOT_DUE.into()),
             // It must not raise the version, which would skip a migration.
             Operation::Initial(..) if self.types.recorded.is_some() => {
                 return Ok((entry::reply(&()), effect));

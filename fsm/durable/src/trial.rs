@@ -3,7 +3,7 @@
 //! Every member does so at the same entry. Invariant: the upgrade is proposed only if no member that has run its trial
 //! has failed, and their results are equal.
 
-use crate::application::{Application, Context};
+use crate::application::{App, Context};
 use crate::batch::panic_message;
 use crate::hash::named_hash;
 use crate::protocol::Protocol;
@@ -50,7 +50,7 @@ pub(crate) fn run_pending<A: Protocol>(
 }
 
 /// Runs the pending migrations on a copy.
-pub(crate) fn migrate<A: Application>(mut copy: A, metadata: &Metadata, depth_max: usize) -> Trial {
+pub(crate) fn migrate<A: App>(mut copy: A, metadata: &Metadata, depth_max: usize) -> Trial {
     run_pending::<A>(metadata, |context| {
         copy.migrate(context);
         Ok(())
@@ -61,7 +61,7 @@ pub(crate) fn migrate<A: Application>(mut copy: A, metadata: &Metadata, depth_ma
     }
 }
 
-impl<A: Application> State<A> {
+impl<A: App> State<A> {
     /// Captures the state, and returns the remaining work of a trial, which needs no lock.
     pub(crate) fn prepare_trial(&self) -> Box<dyn FnOnce() -> Result<u64, TrialError> + Send> {
         let copy = self.app.cheap_clone();

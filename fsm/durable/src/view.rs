@@ -9,7 +9,7 @@ use crate::turnstile::{Closed, Turnstile};
 use crate::version::Unsupported;
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::types::{Index, Membership};
+use holdfast_consensus::types::{Index, Membership, Micros};
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::{Mutex, MutexGuard, TryLockError};
@@ -45,6 +45,10 @@ pub struct Summary {
     pub withheld: Option<Unsupported>,
     /// The index of the last applied entry.
     pub applied: Index,
+    /// The log time of that entry.
+    pub time: Micros,
+    /// The log time at which the application next needs its command for deadlines.
+    pub deadline: Option<Duration>,
     /// It exceeds `applied` while a reopened store replays the log.
     pub highest_applied: Index,
     /// The last entry at which the members have hashed their states, or tried an upgrade.
@@ -276,10 +280,13 @@ impl<A: Protocol> View<A> {
         self.summary.lock()
     }
 
-    pub(crate) fn summarize(&self, State { metadata, extension, types, own, .. }: &State<A>) {
+    pub(crate) fn summarize(&self, state: &State<A>) {
+        let State { metadata, extension, types, own, .. } = state;
         let mut summary = self.summary_mut();
         summary.newest_type = metadata.newest_type;
         summary.applied = metadata.applied.index;
+        summary.time = metadata.time;
+        summary.deadline = state.deadline.filter(|_| state.has_deadlines());
         summary.highest_applied = summary.highest_applied.max(summary.applied);
         summary.captured_at = types.captured_at;
         summary.groups_index = metadata.groups_index.0;

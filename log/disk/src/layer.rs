@@ -107,6 +107,7 @@ pub trait DiskLayer: Clone + Send + Sync + Debug + 'static {
 
 // The lint ensures that new methods of `Disk` are forwarded too.
 #[deny(clippy::missing_trait_methods)]
+#[doc(hidden)]
 impl<L: DiskLayer> Disk for L {
     type File = L::File;
 
@@ -212,6 +213,7 @@ pub trait FileLayer: Send + Sync + Debug + 'static {
 
 // The lint ensures that new methods of `DiskFile` are forwarded too.
 #[deny(clippy::missing_trait_methods)]
+#[doc(hidden)]
 impl<L: FileLayer> DiskFile for L {
     fn len(&self) -> io::Result<u64> {
         FileLayer::len(self)

@@ -419,6 +419,7 @@ fn to_usize(n: u64) -> usize {
     usize::try_from(n).unwrap_or(usize::MAX)
 }
 
+#[doc(hidden)]
 impl<D: Disk> Disk for Overlay<D> {
     type File = OverlayFile<D::File>;
 
@@ -585,6 +586,7 @@ impl<F> OverlayFile<F> {
     }
 }
 
+#[doc(hidden)]
 impl<F: DiskFile> DiskFile for OverlayFile<F> {
     fn len(&self) -> io::Result<u64> {
         Ok(self.body.content().len)

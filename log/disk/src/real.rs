@@ -71,6 +71,7 @@ impl RealDisk {
     }
 
     /// Returns the same disk with an observer for the syncs of all files that are opened afterwards.
+    #[doc(hidden)]
     #[must_use]
     pub fn watched(self, watch: Arc<dyn Watch>) -> Self {
         Self { watch: Some(watch), ..self }

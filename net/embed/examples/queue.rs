@@ -1,4 +1,4 @@
-//! A replicated job queue with leases, exactly-once retries and a timer on the leader. The book shows how to run it.
+//! A replicated job queue with exactly-once retries, and leases that expire at a deadline. The book shows how to run it.
 
 use holdfast::{App, Builder, Context, Host};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,16 @@ impl<const VERSION: u16> App for Queue<VERSION> {
     }
     // ANCHOR_END: version
 
+    // ANCHOR: deadline
+    fn deadline(&self, _version: u16) -> Option<Duration> {
+        self.leased.values().map(|lease| lease.expires).min()
+    }
+
+    fn deadline_command() -> Option<Command> {
+        Some(Command::Expire)
+    }
+    // ANCHOR_END: deadline
+
     fn apply(&mut self, command: Command, context: &Context) -> Reply {
         let (index, now) = (context.index(), context.time());
         match command {
@@ -71,34 +81,19 @@ impl<const VERSION: u16> App for Queue<VERSION> {
                 let mut held = self.leased.extract_if(job..=job, |_, it| it.id == lease);
                 held.next().map_or(Reply::NotFound, |_| Reply::Done)
             }
+            // ANCHOR: expire
             Command::Expire => {
                 let expired = self.leased.extract_if(.., |_, lease| lease.expires <= now);
                 self.ready.extend(expired.map(|(job, lease)| (job, lease.text)));
                 Reply::Done
             }
+            // ANCHOR_END: expire
             Command::Cancel(job) => {
                 self.ready.remove(&job).map_or(Reply::NotFound, |_| Reply::Done)
             }
         }
     }
 }
-
-// ANCHOR: timer
-/// Returns expired jobs to the queue. It ends when the member stops.
-async fn expire_leases<const V: u16>(host: Host<Queue<V>>) {
-    while let Ok(leadership) = host.leadership().await {
-        let timer = async {
-            while host.wait_for(|queue| !queue.leased.is_empty()).await.is_ok() {
-                tokio::time::sleep(Duration::from_millis(500)).await;
-                if let Err(error) = leadership.execute(&Command::Expire).await {
-                    eprintln!("cannot expire leases: {error}");
-                }
-            }
-        };
-        leadership.run_until_lost(timer).await;
-    }
-}
-// ANCHOR_END: timer
 
 async fn respond<const V: u16>(
     host: &Host<Queue<V>>,
@@ -155,7 +150,6 @@ async fn run<const V: u16>() -> Result<(), Box<dyn Error>> {
     // ANCHOR_END: disaster
     let clients = TcpListener::bind(setting("QUEUE_CLIENT")?).await?;
     let host = builder.start::<Queue<V>>(TcpListener::bind(setting("QUEUE_PEER")?).await?).await?;
-    tokio::spawn(expire_leases(host.clone()));
     loop {
         tokio::select! {
             client = clients.accept() => tokio::spawn(serve(host.clone(), client?.0)),

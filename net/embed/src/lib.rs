@@ -13,7 +13,8 @@
 //! | keep the state in your own database | [`Store`] |
 //! | retry safely | [`Host::execute_once`] |
 //! | react to changes | [`Host::wait_for`], [`Host::subscribe`] |
-//! | run a timer on the leader | [`Host::leadership`] |
+//! | act at a deadline, such as the end of a lease | [`App::deadline`], [`App::deadline_command`] |
+//! | run a task on the leader | [`Host::leadership`] |
 //! | add a command in a rolling upgrade | [`App::VERSION`], [`App::needs`] |
 //! | change the type of the state | [`App::VERSION`], [`App::migrate`], [`Context::version`] |
 //! | change the members | [`Host::join`], [`Host::remove`], [`Host::replace`], [`Host::transfer`] |
@@ -64,7 +65,7 @@ pub use builder::Builder;
 pub use error::{Error, ErrorKind, Remedy};
 pub use events::{Applied, Subscription};
 #[doc(inline)]
-pub use holdfast_durable::application::{Application as App, Context, RequestId};
+pub use holdfast_durable::application::{App, Context, RequestId};
 #[doc(inline)]
 pub use holdfast_durable::store::{OnDisk, Store};
 pub use host::Host;

@@ -14,5 +14,5 @@
 pub use holdfast_sim::check::Violation;
 #[doc(inline)]
 pub use holdfast_sim::lab::{
-    AppHarness, Failure, Random, Report, Simulation, StoreHarness, Workload,
+    AppHarness, Failure, Random, Report, Simulation, StoreHarness, Tested, Workload,
 };

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod comparisons;
+mod deadlines;
 mod examples;
 mod failing_store;
 mod hooked;

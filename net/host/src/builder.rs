@@ -17,7 +17,7 @@ use holdfast_consensus::fault::Problem;
 use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::replica::{Lag, SnapshotPolicy};
 use holdfast_consensus::traits::StateMachine;
-use holdfast_durable::application::Application;
+use holdfast_durable::application::App;
 use holdfast_durable::internal::{Backup, StoreSettings, announced, mark_diverged};
 use holdfast_durable::replicated::Replicated;
 use holdfast_log::RealDisk;
@@ -191,7 +191,7 @@ impl Builder {
     ///
     /// # Errors
     /// As [`Builder::start`].
-    pub async fn start_app<A: Application>(
+    pub async fn start_app<A: App>(
         self,
         listener: TcpListener,
     ) -> Result<Host<AppMachine<A>>, HostError> {

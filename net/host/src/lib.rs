@@ -29,6 +29,7 @@ mod comparison;
 pub mod config;
 mod copies;
 mod critical;
+mod deadlines;
 mod error;
 pub mod exposition;
 mod gauges;

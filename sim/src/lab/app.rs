@@ -1,15 +1,15 @@
-//! The harness of an [`Application`], and the entries that its host proposes.
+//! The harness of an [`App`], and the entries that its host proposes.
 
 use super::Harness;
-use super::erased::{self, AnyHarness};
+use super::erased::{self, AnyHarness, Command};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::verdict::{Report, decide};
 use holdfast_consensus::{Index, MemberId};
-use holdfast_durable::application::{Application, RequestId};
+use holdfast_durable::application::{App, RequestId};
 use holdfast_durable::internal::{
-    self, Announcement, Examiner, Gate, Reading, decode_command, encode_named,
+    self, Announcement, Examiner, Gate, NOT_DUE, Reading, Summary, decode_command, encode_named,
 };
 use holdfast_durable::protocol::Protocol;
 use holdfast_durable::{Durable, View, decode_reply};
@@ -17,14 +17,17 @@ use holdfast_log::MemDisk;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::marker::PhantomData;
+use std::rc::Rc;
 use std::time::Duration;
 
-/// Runs an application in the same state machine as a real member does.
+/// Runs an application in the same state machine as a real member does. It is [`Tested`](super::Tested) with the
+/// commands and replies of `A`, and with `A` itself as the state.
 pub struct AppHarness<A>(pub(super) PhantomData<A>);
 
+#[doc(hidden)]
 impl<A> Harness for AppHarness<A>
 where
-    A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+    A: App<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
 {
     type Machine = Durable<A, MemDisk>;
     type Command = A::Command;
@@ -51,6 +54,10 @@ where
 
     fn is_command(&self, entry: &[u8]) -> bool {
         decode_command::<A>(entry).is_some()
+    }
+
+    fn is_reply(&self, result: &[u8]) -> bool {
+        result != NOT_DUE
     }
 
     fn examiner(&self, view: &View<A>) -> Option<Examiner> {
@@ -83,7 +90,7 @@ pub(super) trait Hosted: Harness {
     const NEEDS_INITIAL: bool;
 }
 
-impl<A: Application> Hosted for AppHarness<A>
+impl<A: App> Hosted for AppHarness<A>
 where
     Self: Harness,
 {
@@ -120,8 +127,13 @@ pub(super) trait Release: AnyHarness {
     fn announced(&self) -> Announcement;
     /// Whether its host compares the members' states.
     fn is_compared(&self) -> bool;
-    /// Whether it has no state before the [initial](Self::initial) entry.
+    /// Whether it has a command for deadlines.
+    fn has_deadlines(&self) -> bool;
+    /// Whether its runs need the [initial](Self::initial) entry, because it has no state or no deadlines before that.
     fn needs_initial(&self) -> bool;
+    fn summary(&self, view: &erased::View) -> Summary;
+    /// The command in an entry of any version.
+    fn command(&self, entry: &[u8]) -> Option<Rc<dyn Command>>;
     /// The entry that records the initial state.
     fn initial(&self, nonce: u128) -> Bytes;
     /// Its answer to the question whether it reads an entry.
@@ -136,13 +148,27 @@ pub(super) trait Release: AnyHarness {
         id: Option<RequestId>,
         nonce: u128,
     ) -> Option<Proposal>;
+    /// The entry for a deadline, or `None` if the version gate rejects it.
+    fn propose_deadline(
+        &self,
+        known: Knowledge,
+        other: Option<&dyn Release>,
+        nonce: u128,
+    ) -> Option<Bytes>;
     /// Returns `None` if the entry is not due, or the version gate rejects it.
     fn perform(&self, known: Knowledge, duty: Duty, nonce: u128) -> Option<Bytes>;
     /// The verdict on the last capture, if the members' `reports` on it decide one.
     fn verdict(&self, known: Knowledge, reports: &Reports<'_>) -> Option<Bytes>;
 }
 
-impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
+/// True if the members that run the `other` version can apply the entry.
+fn is_read<A: Protocol>(gate: &Gate<A>, other: Option<&dyn Release>, entry: &[u8]) -> bool {
+    let reading = other.map_or(Reading::Absent, |other| Reading::Answered(other.reads(entry)));
+    let builds = gate.other_builds();
+    builds.iter().all(|build| gate.check_reading(build[0], entry, reading.clone()).is_ok())
+}
+
+impl<A: Protocol<Command: Debug>, H: Hosted<Protocol = A>> Release for H {
     fn announced(&self) -> Announcement {
         (internal::build::<A>(), internal::announced::<A>())
     }
@@ -151,8 +177,20 @@ impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
         H::IS_COMPARED
     }
 
+    fn has_deadlines(&self) -> bool {
+        A::deadline_command().is_some()
+    }
+
     fn needs_initial(&self) -> bool {
-        H::NEEDS_INITIAL
+        H::NEEDS_INITIAL || self.has_deadlines()
+    }
+
+    fn summary(&self, view: &erased::View) -> Summary {
+        view.typed::<View<A>>().summary()
+    }
+
+    fn command(&self, entry: &[u8]) -> Option<Rc<dyn Command>> {
+        Some(Rc::new(decode_command::<A>(entry)?))
     }
 
     fn initial(&self, nonce: u128) -> Bytes {
@@ -177,17 +215,22 @@ impl<A: Protocol, H: Hosted<Protocol = A>> Release for H {
             true => encode_named::<A>(&command, id, nonce).ok(),
             false => {
                 let gate = Gate::<A>::new(view.typed(), members);
-                gate.command(&command, id, nonce).ok().filter(|entry| {
-                    let reading = other
-                        .map_or(Reading::Absent, |other| Reading::Answered(other.reads(entry)));
-                    let is_read = |build: &Vec<usize>| {
-                        gate.check_reading(build[0], entry, reading.clone()).is_ok()
-                    };
-                    gate.other_builds().iter().all(is_read)
-                })
+                gate.command(&command, id, nonce).ok().filter(|entry| is_read(&gate, other, entry))
             }
         };
         Some(Proposal { entry, once: id.map(|id| (id, A::RETRY_WINDOW)) })
+    }
+
+    fn propose_deadline(
+        &self,
+        known: Knowledge,
+        other: Option<&dyn Release>,
+        nonce: u128,
+    ) -> Option<Bytes> {
+        let (view, members) = known;
+        let gate = Gate::<A>::new(view.typed(), members);
+        let entry = gate.deadline(&A::deadline_command()?, nonce).ok()?;
+        is_read(&gate, other, &entry).then_some(entry)
     }
 
     fn perform(&self, (view, members): Knowledge, duty: Duty, nonce: u128) -> Option<Bytes> {

@@ -43,6 +43,7 @@ pub(super) trait AnyHarness {
     fn encode(&self, command: &dyn Command, request_id: u128) -> Bytes;
     fn decode(&self, reply: &[u8]) -> Box<dyn Value>;
     fn is_command(&self, entry: &[u8]) -> bool;
+    fn is_reply(&self, result: &[u8]) -> bool;
     fn examiner(&self, view: &View) -> Option<Examiner>;
 }
 
@@ -65,6 +66,10 @@ impl<H: Harness> AnyHarness for H {
 
     fn is_command(&self, entry: &[u8]) -> bool {
         Harness::is_command(self, entry)
+    }
+
+    fn is_reply(&self, result: &[u8]) -> bool {
+        Harness::is_reply(self, result)
     }
 
     fn examiner(&self, view: &View) -> Option<Examiner> {

@@ -9,6 +9,10 @@ use holdfast_log::MemDisk;
 use std::fmt::Debug;
 
 /// Connects a [`StateMachine`] to the simulator.
+///
+/// `Simulation::new(harness, workload)` creates its [simulation](super::Simulation). The closure `workload` generates one
+/// command from a [`Random`]. It must keep no state between calls, or failures cannot be replayed.
+/// `Simulation::with_workload(harness, workload)` takes a [`Workload`], which has state and sees replies.
 pub trait Harness: 'static {
     /// The machine under test.
     type Machine: StateMachine;
@@ -47,11 +51,34 @@ pub trait Harness: 'static {
         true
     }
 
+    /// False for the result of a command that was not applied. It is not decoded.
+    #[doc(hidden)]
+    fn is_reply(&self, _result: &[u8]) -> bool {
+        true
+    }
+
     /// The machine's part of the comparisons, if a host would run any.
     #[doc(hidden)]
     fn examiner(&self, _view: &<Self::Machine as StateMachine>::View) -> Option<Examiner> {
         None
     }
+}
+
+/// The types of what a [`Simulation`](super::Simulation) tests. You do not implement it.
+pub trait Tested: 'static {
+    /// A command, as the workload generates it.
+    type Command: Debug;
+    /// The reply to a command.
+    type Reply: Debug + PartialEq;
+    /// The state that an invariant gets.
+    type State: Debug + PartialEq;
+}
+
+#[doc(hidden)]
+impl<H: Harness> Tested for H {
+    type Command = H::Command;
+    type Reply = H::Reply;
+    type State = H::State;
 }
 
 /// Generates commands that depend on earlier replies, such as "claim, then complete".

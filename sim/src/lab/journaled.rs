@@ -2,7 +2,7 @@
 
 use crate::hash::of_bytes;
 use holdfast_consensus::codec;
-use holdfast_durable::application::{Application, Context};
+use holdfast_durable::application::{App, Context};
 use holdfast_durable::internal::{decode_value, encode_value};
 use holdfast_durable::store::{Directory, Disk, DiskFile, Mode, Note, RealFile, Result, Store};
 use holdfast_log::disk::atomic_file;
@@ -47,11 +47,11 @@ fn update(notes: &mut BTreeMap<Vec<u8>, Vec<u8>>, commit: Commit) {
     }
 }
 
-fn encode<A: Application>(state: &A) -> Result<Vec<u8>> {
+fn encode<A: App>(state: &A) -> Result<Vec<u8>> {
     Ok(encode_value(state).ok_or("the state cannot be encoded")?)
 }
 
-fn decode<A: Application>(bytes: &[u8]) -> Result<A> {
+fn decode<A: App>(bytes: &[u8]) -> Result<A> {
     Ok(decode_value(bytes).ok_or("the state cannot be decoded")?)
 }
 
@@ -76,7 +76,8 @@ pub struct Transaction<'a, A> {
     commit: Commit,
 }
 
-impl<A: Application + Clone> Store for Journaled<A> {
+#[doc(hidden)]
+impl<A: App + Clone> Store for Journaled<A> {
     type Command = A::Command;
     type Reply = A::Reply;
     type Transaction<'a> = Transaction<'a, A>;
@@ -126,6 +127,14 @@ impl<A: Application + Clone> Store for Journaled<A> {
         context: &Context,
     ) -> Result<A::Reply> {
         Ok(transaction.state.apply(command, context))
+    }
+
+    fn deadline(transaction: &Transaction<'_, A>, version: u16) -> Result<Option<Duration>> {
+        Ok(transaction.state.deadline(version))
+    }
+
+    fn deadline_command() -> Option<A::Command> {
+        A::deadline_command()
     }
 
     fn set_note(

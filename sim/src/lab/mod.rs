@@ -27,10 +27,10 @@
 //!     .run();
 //! ```
 //!
-//! [`Simulation::of_app`] takes an [`Application`](holdfast_durable::application::Application) or an [`App`], and
+//! [`Simulation::of_app`] takes the crate `holdfast`'s [`App`](holdfast_durable::application::App) or this module's
+//! [`App`], and
 //! [`Simulation::of_store`] a [`Store`](holdfast_durable::store::Store). For any other
-//! [`StateMachine`](holdfast_consensus::traits::StateMachine), implement [`Harness`] and call
-//! [`Simulation::new`].
+//! [`StateMachine`](holdfast_consensus::traits::StateMachine), implement [`Harness`].
 //!
 //! # Properties
 //!
@@ -48,6 +48,7 @@
 //! | `honest-results` | A rejected command never takes effect. |
 //! | `exactly-once` | The retry of a request with an id changes nothing, and gets the first reply. |
 //! | `upgrade` | The new version reads the old one's state and applies its commands alike. No member gets a command that it lacks. |
+//! | `deadline` | The command for a deadline is applied exactly when one is due, and moves that deadline. |
 //! | `invariant`, `model` | Your invariants hold in every state, and every reply is your model's. |
 //!
 //! # Limits
@@ -60,6 +61,7 @@
 
 mod app;
 mod command_log;
+mod deadlines;
 mod diagnosis;
 mod erased;
 mod failure;
@@ -77,7 +79,7 @@ mod upgrade;
 
 pub use app::AppHarness;
 pub use failure::Failure;
-pub use harness::{Harness, Random, Workload};
+pub use harness::{Harness, Random, Tested, Workload};
 pub use holdfast_durable::App;
 pub use holdfast_log::MemDisk;
 #[doc(hidden)]

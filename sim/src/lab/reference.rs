@@ -106,7 +106,8 @@ impl Instance {
             return Err(Violation::new(CONTRACT, what));
         }
         let is_command = matches!(&entry.body, Body::Command(it) if self.harness.is_command(it));
-        let result = replies.pop().filter(|_| is_command).map(|(_, result)| result);
+        let result = replies.pop().map(|(_, result)| result);
+        let result = result.filter(|result| is_command && self.harness.is_reply(result));
         let reply = result.as_ref().map(|result| self.harness.decode(result));
         Ok(Observation { reply, result, ..self.observe()? })
     }

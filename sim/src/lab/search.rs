@@ -123,6 +123,7 @@ impl Search {
             report.commands += transcript.counts.commands;
             report.retries += transcript.counts.retries;
             report.verdicts += transcript.counts.verdicts;
+            report.deadlines += transcript.counts.deadlines;
             report.upgrades += transcript.counts.upgrades;
             report.held_back += transcript.counts.held_back;
             report.reads += summary.reads;

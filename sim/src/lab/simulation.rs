@@ -4,8 +4,8 @@ use super::app::Release;
 use super::erased::{AnyWorkload, Command, Stateless, Value, restored};
 use super::search::{Effort, Search};
 use super::subject::{Model, Specification};
-use super::{AppHarness, Failure, Harness, Random, Workload};
-use holdfast_durable::application::Application;
+use super::{AppHarness, Failure, Harness, Random, Tested, Workload};
+use holdfast_durable::application::{App, Context};
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::marker::PhantomData;
@@ -40,6 +40,8 @@ pub struct Report {
     pub retries: u64,
     /// Comparisons of the states that have ended in a committed verdict.
     pub verdicts: u64,
+    /// Commands that were applied because a deadline was due.
+    pub deadlines: u64,
     /// Nodes that were upgraded.
     pub upgrades: u64,
     /// Commands that the version gate rejected.
@@ -57,6 +59,7 @@ impl fmt::Display for Report {
             crashes,
             snapshots,
             retries,
+            deadlines,
             upgrades,
             held_back,
             hash,
@@ -67,6 +70,9 @@ impl fmt::Display for Report {
             "{seeds} seeds passed: {commands} commands, {retries} retries, {reads} reads, \
              {crashes} crashes, {snapshots} snapshots installed, "
         )?;
+        if *deadlines > 0 {
+            write!(f, "{deadlines} deadlines, ")?;
+        }
         if *upgrades > 0 {
             write!(f, "{upgrades} nodes upgraded, {held_back} commands held back, ")?;
         }
@@ -81,7 +87,7 @@ impl Simulation<Infallible> {
         workload: impl Fn(&mut Random) -> A::Command + 'static,
     ) -> Simulation<AppHarness<A>>
     where
-        A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+        A: App<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
         Simulation::new(AppHarness(PhantomData), workload).hosted(AppHarness::<A>(PhantomData))
     }
@@ -91,7 +97,7 @@ impl Simulation<Infallible> {
         workload: impl Workload<Command = A::Command, Reply = A::Reply>,
     ) -> Simulation<AppHarness<A>>
     where
-        A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+        A: App<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
         Simulation::with_workload(AppHarness(PhantomData), workload)
             .hosted(AppHarness::<A>(PhantomData))
@@ -100,7 +106,7 @@ impl Simulation<Infallible> {
 
 impl<A> Simulation<AppHarness<A>>
 where
-    A: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+    A: App<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
 {
     /// Starts each cluster with the version `Old`, and upgrades it node by node.
     ///
@@ -109,16 +115,17 @@ where
     /// rejects it.
     pub fn upgrade_from<Old>(mut self) -> Self
     where
-        Old: Application<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
+        Old: App<Command: Debug, Reply: Debug + PartialEq> + Clone + Debug + PartialEq,
     {
         self.specification.old = Some(Rc::new(AppHarness::<Old>(PhantomData)));
         self
     }
 }
 
+/// [`Harness`] documents these, because the crate `holdfast` exports the simulation without that trait.
+#[doc(hidden)]
 impl<H: Harness> Simulation<H> {
-    /// Creates a simulation of any state machine. `workload` generates one command. It must keep no
-    /// state between calls, or failures cannot be replayed.
+    /// Creates a simulation of any state machine.
     pub fn new(harness: H, workload: impl Fn(&mut Random) -> H::Command + 'static) -> Self {
         Self::of(harness, Box::new(Stateless(Rc::new(workload))))
     }
@@ -149,7 +156,9 @@ impl<H: Harness> Simulation<H> {
         self.specification.app = Some(Rc::new(release));
         self
     }
+}
 
+impl<H: Tested> Simulation<H> {
     /// Adds a condition that must hold after every committed entry.
     pub fn invariant(self, name: &str, holds: impl Fn(&H::State) -> bool + 'static) -> Self {
         self.check(name, move |state| holds(state).ok_or_else(String::new))
@@ -170,14 +179,27 @@ impl<H: Harness> Simulation<H> {
     /// committed command to it, and returns the reply that the machine must give. It does not see a
     /// retry that repeats a request id.
     pub fn model<M: Clone + 'static>(
-        mut self,
+        self,
         initial: M,
         step: impl Fn(&mut M, &H::Command) -> H::Reply + 'static,
     ) -> Self {
+        self.model_with_context(initial, move |model, command, _| step(model, command))
+    }
+
+    /// Like [`Simulation::model`], with the [`Context`] that `apply` gets. The model also sees the command for each
+    /// deadline that is due.
+    pub fn model_with_context<M: Clone + 'static>(
+        mut self,
+        initial: M,
+        step: impl Fn(&mut M, &H::Command, &Context) -> H::Reply + 'static,
+    ) -> Self {
         let step = Rc::new(step);
         self.specification.new_model = Some(Box::new(move || -> Box<Model> {
-            let (mut model, step) = (initial.clone(), Rc::clone(&step));
-            Box::new(move |command: &dyn Command| Box::new(step(&mut model, restored(command))))
+            let mut model = initial.clone();
+            let step = Rc::clone(&step);
+            Box::new(move |command: &dyn Command, context: &Context| {
+                Box::new(step(&mut model, restored(command), context))
+            })
         }));
         self
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_durable::View;
-use holdfast_durable::internal::{Examiner, StoreMachine, decode_command};
+use holdfast_durable::internal::{Examiner, NOT_DUE, StoreMachine, decode_command};
 use holdfast_durable::store::{self, OnDisk, RealDisk, Store};
 use holdfast_log::MemDisk;
 use std::convert::Infallible;
@@ -15,7 +15,8 @@ use std::rc::Rc;
 
 type ReadAll<S, T> = dyn Fn(&S) -> store::Result<T>;
 
-/// Runs a store in the same state machine as a real member does. `T` is a copy of its data.
+/// Runs a store in the same state machine as a real member does. It is [`Tested`](super::Tested) with the commands and
+/// replies of `S`. The state `T` is a copy of its data.
 pub struct StoreHarness<S, T>(Rc<ReadAll<S, T>>);
 
 impl Simulation<Infallible> {
@@ -34,6 +35,7 @@ impl Simulation<Infallible> {
     }
 }
 
+#[doc(hidden)]
 impl<S, T> Harness for StoreHarness<S, T>
 where
     S: Store<Command: Debug, Reply: Debug + PartialEq>,
@@ -69,6 +71,10 @@ where
 
     fn is_command(&self, entry: &[u8]) -> bool {
         decode_command::<OnDisk<S>>(entry).is_some()
+    }
+
+    fn is_reply(&self, result: &[u8]) -> bool {
+        result != NOT_DUE
     }
 
     fn examiner(&self, view: &View<OnDisk<S>>) -> Option<Examiner> {

@@ -3,6 +3,7 @@
 use super::Random;
 use super::app::{Duty, Knowledge, Release};
 use super::command_log::CommandLog;
+use super::deadlines::{self, Deadlines, Poll};
 use super::diagnosis::contrast;
 use super::erased::{AnyHarness, AnyWorkload, Command, Machine, Value, View};
 use super::oracle::{After, EQUAL, Oracle, Transcript};
@@ -23,13 +24,12 @@ use holdfast_consensus::rng::SplitMix64;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::verdict::Report;
 use holdfast_consensus::{Body, Entry, Index, LogId, MemberId, Micros, Ticket};
-use holdfast_durable::application::RequestId;
-use holdfast_durable::internal::{Finding, Progress};
+use holdfast_durable::application::{Context, RequestId};
+use holdfast_durable::internal::{Finding, Progress, Summary, version_of};
 use holdfast_log::startup::open_replica;
 use holdfast_log::{DataDir, HomeOptions, MemDisk};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::error::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -42,7 +42,7 @@ const COMPARISONS: u64 = 15;
 
 pub(super) type Invariant = dyn Fn(&dyn Value) -> Result<(), String>;
 /// A sequential model in the middle of a run.
-pub(super) type Model = dyn FnMut(&dyn Command) -> Box<dyn Value>;
+pub(super) type Model = dyn FnMut(&dyn Command, &Context) -> Box<dyn Value>;
 
 /// Everything that the user supplies.
 pub(super) struct Specification {
@@ -73,13 +73,15 @@ enum Sent {
     Initial,
     Upgrade,
     Verdict,
+    Deadline,
 }
 
 /// The state of one run.
 pub(crate) struct Embedded {
     specification: Rc<Specification>,
     workload: Box<dyn AnyWorkload>,
-    oracle: Oracle,
+    pub(super) oracle: Oracle,
+    pub(super) deadlines: Deadlines,
     upgrade: Option<Upgrade>,
     model: Option<Box<Model>>,
     log: CommandLog,
@@ -108,6 +110,7 @@ impl Embedded {
             specification: Rc::clone(specification),
             workload: specification.workload.cloned(),
             oracle: Oracle::new(&specification.harness)?,
+            deadlines: Deadlines::default(),
             upgrade: specification.old.as_ref().map(Upgrade::new).transpose()?,
             model: specification.new_model.as_ref().map(|new| new()),
             log: CommandLog::default(),
@@ -128,11 +131,36 @@ impl Embedded {
         self.specification.app.as_ref().is_some_and(|app| app.needs_initial())
     }
 
+    /// True if either version has a command for deadlines.
+    pub(super) fn has_deadlines(&self) -> bool {
+        let Specification { app, old, .. } = &*self.specification;
+        app.iter().chain(old).any(|release| release.has_deadlines())
+    }
+
+    /// The reference's summary, if it runs an application.
+    pub(super) fn summary(&self) -> Option<Summary> {
+        Some(self.specification.app.as_ref()?.summary(&self.oracle.reference.machine.view()))
+    }
+
+    /// The entry that this node's host would propose for a deadline, unless its version gate rejects it.
+    pub(super) fn deadline_entry(
+        &mut self,
+        node: usize,
+        nodes: &[NodeOf<Self>],
+        nonce: u128,
+    ) -> Option<Bytes> {
+        let known = self.knowledge(node, nodes[node].member);
+        let other = self.other_release(node, nodes);
+        let entry = self.release_of(node)?.propose_deadline(known, other, nonce)?;
+        self.sent.insert(entry.clone(), Sent::Deadline);
+        Some(entry)
+    }
+
     fn oracle_of(&self, node: usize) -> &Oracle {
         self.old_on(node).map_or(&self.oracle, |upgrade| &upgrade.oracle)
     }
 
-    fn release_of(&self, node: usize) -> Option<&Rc<dyn Release>> {
+    pub(super) fn release_of(&self, node: usize) -> Option<&Rc<dyn Release>> {
         self.old_on(node).map(|upgrade| &upgrade.old).or(self.specification.app.as_ref())
     }
 
@@ -181,6 +209,7 @@ impl Embedded {
     fn commit(&mut self, entry: &Entry, nodes: &[NodeOf<Self>]) -> Verdict {
         self.log.on_commit(entry)?;
         let (index, time) = (entry.id.index, Duration::from_micros(entry.time));
+        let before = self.summary();
         let sent = match &entry.body {
             Body::Command(bytes) => self.sent.get(bytes),
             Body::Blank | Body::Membership(_) => None,
@@ -200,8 +229,10 @@ impl Embedded {
             }
             Some(Sent::Initial) => self.initial = self.initial.or(Some(index)),
             Some(Sent::Verdict) => self.oracle.transcript.counts.verdicts += 1,
+            Some(Sent::Deadline) => typed = self.command_in(entry),
             Some(Sent::Upgrade) | None => {}
         }
+        let is_deadline = matches!(sent, Some(Sent::Deadline));
         if let Some(upgrade) = &mut self.upgrade {
             upgrade.apply_old(
                 entry,
@@ -213,11 +244,21 @@ impl Embedded {
             Some(upgrade) => upgrade.apply_new(entry, &mut self.oracle)?,
             None => self.oracle.on_commit(entry)?,
         }
+        if let Some(command) = typed.as_ref().filter(|_| is_deadline) {
+            self.check_deadline(entry, command, before.as_ref().and_then(|it| it.deadline))?;
+        }
+        let version = before.and_then(|it| version_of(it.newest_type));
+        let context = Context::new(index.0, time).with_version(version.unwrap_or(0));
         match first {
             Some(first) => self.check_retry(index, first),
             None if self.initial.is_none() && self.needs_initial() => Ok(()),
-            None => self.check_specification(entry.id, typed.as_deref()),
+            None => self.check_specification(entry.id, typed.as_deref(), &context),
         }
+    }
+
+    fn command_in(&self, entry: &Entry) -> Option<Rc<dyn Command>> {
+        let Body::Command(bytes) = &entry.body else { return None };
+        self.specification.app.as_ref()?.command(bytes)
     }
 
     /// A retry must leave the state alone, and get the reply of the first attempt.
@@ -237,7 +278,12 @@ impl Embedded {
     }
 
     /// Checks the invariants and the model after an entry.
-    fn check_specification(&mut self, at: LogId, command: Option<&dyn Command>) -> Verdict {
+    fn check_specification(
+        &mut self,
+        at: LogId,
+        command: Option<&dyn Command>,
+        context: &Context,
+    ) -> Verdict {
         let Observation { state, reply, .. } =
             self.oracle.at(at.index).expect("entries commit in order");
         let after = || match command {
@@ -252,7 +298,7 @@ impl Embedded {
             }
         }
         if let (Some(model), Some(command), Some(reply)) = (&mut self.model, command, reply) {
-            let expected = model(command);
+            let expected = model(command, context);
             if !expected.equals(&**reply) {
                 let values = contrast(("model", &expected), ("machine", reply));
                 let what = format!("the replies to {} differ:{values}", after());
@@ -360,7 +406,7 @@ impl Subject for Embedded {
     type Machine = Machine;
     type Directory = DataDir<MemDisk>;
     type Error = Box<dyn Error>;
-    type Event = Infallible;
+    type Event = Poll;
     type Operation = Operation;
 
     fn open_directory(
@@ -414,8 +460,13 @@ impl Subject for Embedded {
         choices.leave();
     }
 
-    fn handle(_: &mut WorldOf<Self>, event: Infallible) -> Verdict {
-        match event {}
+    fn begin(world: &mut WorldOf<Self>) {
+        deadlines::begin(world);
+    }
+
+    fn handle(world: &mut WorldOf<Self>, _: Poll) -> Verdict {
+        deadlines::poll(world);
+        Ok(())
     }
 
     fn on_open(world: &mut WorldOf<Self>, node: usize, process: &mut Process<Self>) -> Verdict {
@@ -425,6 +476,7 @@ impl Subject for Embedded {
                 false => upgrade.old_processes.remove(&node),
             };
         }
+        world.subject.deadlines.on_open(node);
         check_replica(world, node, process, After::Reopen)
     }
 
@@ -476,7 +528,10 @@ impl Subject for Embedded {
     }
 
     fn on_commit(world: &mut WorldOf<Self>, _: usize, entries: &[Entry]) -> Verdict {
-        entries.iter().try_for_each(|entry| world.subject.commit(entry, &world.nodes))
+        let applied = world.subject.oracle.transcript.counts.deadlines;
+        entries.iter().try_for_each(|entry| world.subject.commit(entry, &world.nodes))?;
+        deadlines::on_applied(world, world.subject.oracle.transcript.counts.deadlines - applied);
+        Ok(())
     }
 
     fn on_call(&mut self, ticket: Ticket, call: &Call) {
@@ -489,6 +544,7 @@ impl Subject for Embedded {
         ticket: Ticket,
         outcome: &Outcome,
     ) -> Verdict {
+        world.subject.deadlines.on_outcome(node, ticket);
         let who = &world.nodes[node].name;
         if let Outcome::Committed { at, result } = outcome
             && world.subject.log.is_command(ticket)
@@ -500,6 +556,7 @@ impl Subject for Embedded {
 
     fn new_operation(world: &mut WorldOf<Self>, _: usize) -> Option<Operation> {
         upgrade_one(world);
+        deadlines::before_operation(world);
         let (subject, choices) = (&mut world.subject, &mut world.choices);
         let (reads, _) = world.setup.workload.reads();
         let is_app = subject.specification.app.is_some();
@@ -613,6 +670,10 @@ impl Subject for Embedded {
     /// A local read may be arbitrarily stale, and every state is compared anyway.
     fn read_locally(_: &mut WorldOf<Self>, _: usize) -> Verdict {
         Ok(())
+    }
+
+    fn awaits_entry(world: &WorldOf<Self>) -> bool {
+        deadlines::awaited(world).is_some()
     }
 
     fn finish(world: &mut WorldOf<Self>) -> Verdict {

@@ -97,7 +97,7 @@ impl<O: Debug> Clients<O> {
         self.all.iter().map(|c| c.acked).sum()
     }
 
-    pub(super) fn done(&self) -> bool {
+    pub(crate) fn done(&self) -> bool {
         self.all.iter().all(|c| c.is_done(self.quota))
     }
 
@@ -116,7 +116,7 @@ impl<O: Debug> Clients<O> {
     }
 
     /// True if no operation is in flight.
-    pub(super) fn all_idle(&self) -> bool {
+    pub(crate) fn all_idle(&self) -> bool {
         self.all.iter().all(|c| c.work.is_none())
     }
 

@@ -21,8 +21,11 @@ impl<S: Subject> WorldOf<S> {
             Phase::MajorityHealed => self.poll_majority(),
             Phase::Slowed => self.poll_lasting_faults(),
             Phase::Healed => {
-                self.excuse_idle_time();
-                if self.require_progress(SILENT_TIMEOUTS)? && self.clients.done() {
+                let awaits_entry = S::awaits_entry(self);
+                if !awaits_entry {
+                    self.excuse_idle_time();
+                }
+                if self.require_progress(SILENT_TIMEOUTS)? && self.clients.done() && !awaits_entry {
                     self.phase = Phase::Converging;
                     self.progress.moved(self.now);
                     if !self.lasting.has_been_drawn() {

@@ -130,6 +130,10 @@ pub trait Subject: Sized + 'static {
     /// A client reads a node's state without a barrier.
     fn read_locally(world: &mut WorldOf<Self>, node: usize) -> Verdict;
 
+    /// True while the clients are done, but the subject still waits for an entry. The run must make progress meanwhile.
+    fn awaits_entry(_world: &WorldOf<Self>) -> bool {
+        false
+    }
     /// The replicas have converged after the last restart.
     fn finish(world: &mut WorldOf<Self>) -> Verdict;
     /// Adds what the subject knows to the evidence of a violation.

@@ -1,7 +1,7 @@
 use crate::host::{Host, SECOND};
-use holdfast_consensus::{Index, Micros};
+use holdfast_consensus::Micros;
 use holdfast_controller::expiry::Expiry;
-use holdfast_controller::{Action, Duty, EntryTime, Event, LogClock, Proposal};
+use holdfast_controller::{Action, Duty, Event, Proposal};
 use holdfast_fsm::expire::{EXPIRED_MAX, Expire};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, rows_scanned};
@@ -73,18 +73,6 @@ fn an_idle_leader_records_log_time_only_while_a_key_has_a_ttl() {
     put_with_ttl(&mut host, "k", 3_600_000);
     run(&mut host, &mut expiry, 11 * SECOND);
     assert_eq!(host.proposed, vec![Proposal::Expire(Expire::default()); 2]);
-}
-
-#[test]
-fn log_time_continues_from_the_last_entry_even_if_that_sets_it_back() {
-    let mut clock = LogClock::default();
-    assert_eq!(clock.at(900), 0);
-    clock.observe(EntryTime { index: Index(7), time: 100 }, 1000);
-    clock.observe(EntryTime { index: Index(7), time: 100 }, 2000);
-    assert_eq!((clock.at(1000), clock.at(1500)), (100, 600));
-    // The next leader had restarted, and counted less time.
-    clock.observe(EntryTime { index: Index(8), time: 150 }, 3000);
-    assert_eq!(clock.at(3010), 160);
 }
 
 #[test]

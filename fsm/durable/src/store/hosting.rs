@@ -39,6 +39,10 @@ impl<S: Store> Protocol for OnDisk<S> {
     fn needs(command: &S::Command) -> u16 {
         S::needs(command)
     }
+
+    fn deadline_command() -> Option<S::Command> {
+        S::deadline_command()
+    }
 }
 
 impl<S: Store> Stored for OnDisk<S> {

@@ -108,6 +108,29 @@ pub trait Store: Sized + Send + Sync + 'static {
         context: &Context,
     ) -> Result<Self::Reply>;
 
+    /// The next [log time](Context::time) at which the data needs [`Store::deadline_command`], such as the end of the
+    /// earliest lease. The tables are those of `version`, which is the [cluster's version](Context::version).
+    ///
+    /// The leader commits that command once the deadline has passed. Every member calls this method again at that entry,
+    /// and applies the command only if a deadline is still due. So the command never runs early, twice, or for a deadline
+    /// that another command has removed. A restart of all members delays it by at most five seconds plus the outage.
+    ///
+    /// The rules of [`Store::apply`] hold here too, and it must not write. It runs at the end of every transaction, so
+    /// give it an index.
+    fn deadline(transaction: &Self::Transaction<'_>, version: u16) -> Result<Option<Duration>> {
+        let _ = (transaction, version);
+        Ok(None)
+    }
+
+    /// The command for a [deadline](Store::deadline). It must handle what is due at [`Context::time`], so that the
+    /// deadline moves or disappears. Otherwise the leader keeps committing it.
+    ///
+    /// In the upgrade that adds this method, deadlines start once the cluster has moved to the new version. Later
+    /// versions must keep it, like any command that the log may hold.
+    fn deadline_command() -> Option<Self::Command> {
+        None
+    }
+
     /// Writes a note in the transaction. With `None`, it removes the note if that exists.
     fn set_note(
         transaction: &mut Self::Transaction<'_>,

@@ -10,6 +10,7 @@ use crate::state::{CapturedHash, Effect, Executor, Halt, State};
 use crate::view::View;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_disk::RealDisk;
+use std::time::Duration;
 
 /// Why a batch has not committed, or may not have.
 pub(super) enum Uncommitted {
@@ -51,9 +52,13 @@ struct InTransaction<'a, S: Store> {
 
 impl<S: Store> InTransaction<'_, S> {
     fn halt(&self, method: &str, at: &Context, error: &Error) -> Halt {
+        Halt::Store(self.fault(method, at, error))
+    }
+
+    fn fault(&self, method: &str, at: &Context, error: &Error) -> StoreFault {
         let mut failure = Failure::new(self.disk, method, error);
         failure.detail = format!("`Store::{method}` has failed: at entry {}: {error}", at.index());
-        Halt::Store(failure.into())
+        failure.into()
     }
 }
 
@@ -65,6 +70,11 @@ impl<S: Store> Executor<OnDisk<S>> for InTransaction<'_, S> {
         at: &Context,
     ) -> Result<S::Reply, Halt> {
         S::apply(&mut self.transaction, command, at).map_err(|error| self.halt("apply", at, &error))
+    }
+
+    fn deadline(&self, _: &OnDisk<S>, at: &Context) -> Result<Option<Duration>, StoreFault> {
+        S::deadline(&self.transaction, at.version())
+            .map_err(|error| self.fault("deadline", at, &error))
     }
 
     fn initialize(

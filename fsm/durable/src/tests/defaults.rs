@@ -2,7 +2,7 @@
 
 use super::evolution::{gate, new, runs};
 use super::{Machine, apply, transfer};
-use crate::application::{Application, Context};
+use crate::application::{App, Context};
 use crate::value::{self, Value};
 use crate::{decode_reply, entry};
 use holdfast_consensus::traits::StateMachine;
@@ -102,7 +102,7 @@ fn rule(seed: u64, depth: u32) -> Rule {
     }
 }
 
-impl Application for Old {
+impl App for Old {
     type Command = Plain;
     type Reply = Plain;
     const NAME: &str = "shop";
@@ -114,7 +114,7 @@ impl Application for Old {
     }
 }
 
-impl<const VERSION: u16> Application for New<VERSION> {
+impl<const VERSION: u16> App for New<VERSION> {
     type Command = Task;
     type Reply = Plain;
     const NAME: &str = "shop";
@@ -184,7 +184,7 @@ fn a_retry_is_recognized_although_its_command_has_gained_a_default() {
 fn outside_an_upgrade_a_default_differs_from_an_empty_value() {
     #[derive(Default, Serialize, Deserialize)]
     struct Canvas;
-    impl Application for Canvas {
+    impl App for Canvas {
         type Command = Painted;
         type Reply = ();
 
@@ -204,7 +204,7 @@ fn only_a_state_that_was_stored_too_deep_may_stay_so() {
     struct Chain {
         previous: Option<Box<Chain>>,
     }
-    impl Application for Chain {
+    impl App for Chain {
         type Command = ();
         type Reply = ();
 
@@ -234,7 +234,7 @@ fn a_retired_field_must_be_empty_in_data_of_an_earlier_version() {
             #[serde(default, skip_serializing)] next: u64,
         }
     }
-    impl<const VERSION: u16> Application for Retired<VERSION> {
+    impl<const VERSION: u16> App for Retired<VERSION> {
         type Command = Plain;
         type Reply = Plain;
         const NAME: &str = "shop";

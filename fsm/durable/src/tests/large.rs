@@ -1,7 +1,7 @@
 //! States that are spooled to a file, and states that are cheap to clone.
 
 use super::{Machine, apply, transfer};
-use crate::application::{Application, Context};
+use crate::application::{App, Context};
 use crate::{encode, entry};
 use holdfast_consensus::traits::{SnapshotSource, StateMachine};
 use holdfast_disk::MemDisk;
@@ -15,7 +15,7 @@ use std::sync::{Arc, RwLock};
 #[derive(Default, Serialize, Deserialize)]
 struct Large<T>(T);
 
-impl<T> Application for Large<T>
+impl<T> App for Large<T>
 where
     T: Default + FromIterator<String> + Serialize + DeserializeOwned + Send + Sync + 'static,
 {
@@ -27,7 +27,7 @@ where
     }
 }
 
-fn filled<A: Application<Command = ()>>(disk: &MemDisk) -> Machine<A> {
+fn filled<A: App<Command = ()>>(disk: &MemDisk) -> Machine<A> {
     let mut machine = Machine::open(disk.clone()).unwrap();
     apply(&mut machine, &[entry::start::<A>(0).unwrap(), encode::<A>(&(), 0).unwrap()]).unwrap();
     machine
@@ -147,7 +147,7 @@ impl Serialize for Gated {
     }
 }
 
-impl Application for Gated {
+impl App for Gated {
     type Command = ();
     type Reply = ();
 

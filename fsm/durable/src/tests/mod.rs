@@ -1,6 +1,7 @@
 //! An application for the tests, and the conformance suite.
 
 mod compatibility;
+mod deadlines;
 mod defaults;
 mod evolution;
 mod faults;
@@ -8,8 +9,8 @@ mod large;
 mod round_trip;
 mod versions;
 
-use crate::application::Application;
-use crate::{App, Durable, Restore, decode_reply, encode, registry};
+use crate::application::App;
+use crate::{Durable, Restore, decode_reply, encode, registry};
 use bytes::Bytes;
 use holdfast_consensus::conformance::{self, MachineFactory};
 use holdfast_consensus::fault::StoreFault;
@@ -31,7 +32,7 @@ enum Command {
     PushAndPanic,
 }
 
-impl App for Lines {
+impl crate::App for Lines {
     type Command = Command;
     type Reply = Option<usize>;
 
@@ -63,10 +64,7 @@ fn lines(machine: &Machine) -> Vec<String> {
 }
 
 /// Applies commands as the next entries, and returns their results.
-fn apply<A: Application>(
-    machine: &mut Machine<A>,
-    commands: &[Bytes],
-) -> Result<Vec<Bytes>, StoreFault> {
+fn apply<A: App>(machine: &mut Machine<A>, commands: &[Bytes]) -> Result<Vec<Bytes>, StoreFault> {
     let entries =
         commands.iter().zip(machine.applied().last.index.0 + 1..).map(|(bytes, index)| Entry {
             id: LogId::new(1, index),
@@ -79,7 +77,7 @@ fn apply<A: Application>(
 }
 
 /// Copies a snapshot of `from` into a restore of `to`.
-fn transfer<A: Application, B: Application>(from: &mut Machine<A>, to: &mut Machine<B>) -> Restore {
+fn transfer<A: App, B: App>(from: &mut Machine<A>, to: &mut Machine<B>) -> Restore {
     let (meta, mut image) = from.pin().unwrap();
     let mut restore = to.restore(&meta).unwrap();
     while let Some(chunk) = image.next_chunk().unwrap() {
@@ -137,7 +135,7 @@ fn hash_map_order_does_not_affect_the_digest() {
     type Map = std::collections::HashMap<u32, u32>;
     #[derive(Default, Serialize, Deserialize)]
     struct Unordered(Map);
-    impl App for Unordered {
+    impl crate::App for Unordered {
         type Command = u32;
         type Reply = Map;
         fn apply(&mut self, key: u32) -> Map {

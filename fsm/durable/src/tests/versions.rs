@@ -2,7 +2,7 @@
 
 use super::compatibility::hex;
 use super::{Machine, apply, transfer};
-use crate::application::{Application, Context};
+use crate::application::{App, Context};
 use crate::internal::{self, Requirement, announced, required_to_join, state_hash};
 use crate::{decode_reply, encode, entry};
 use holdfast_consensus::traits::StateMachine;
@@ -27,7 +27,7 @@ enum Command {
     AddWithNote(String),
 }
 
-impl<const VERSION: u16, const STEP: u64> Application for Tally<VERSION, STEP> {
+impl<const VERSION: u16, const STEP: u64> App for Tally<VERSION, STEP> {
     type Command = Command;
     type Reply = u64;
     const VERSION: u16 = VERSION;
@@ -44,7 +44,7 @@ impl<const VERSION: u16, const STEP: u64> Application for Tally<VERSION, STEP> {
     }
 }
 
-fn new<A: Application>() -> Machine<A> {
+fn new<A: App>() -> Machine<A> {
     Machine::open(MemDisk::new()).unwrap()
 }
 
@@ -99,7 +99,7 @@ fn a_request_runs_once_within_its_window_even_across_a_snapshot() {
 
 #[test]
 fn a_comparison_covers_the_captured_state_even_after_a_restart() {
-    fn digest<A: Application>(restarts: bool) -> u128 {
+    fn digest<A: App>(restarts: bool) -> u128 {
         let (disk, add) = (MemDisk::new(), encode::<Tally<2>>(&Command::Add, 0).unwrap());
         let mut machine = Machine::<A>::open(disk.clone()).unwrap();
         apply(&mut machine, &[add.clone(), entry::capture(0), add]).unwrap();

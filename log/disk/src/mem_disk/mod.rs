@@ -58,7 +58,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// Bytes that reach the medium together.
 pub const SECTOR: usize = 512;
 
-/// A disk in memory. A clone is another handle to the same disk.
+/// A [`Disk`] in memory. A clone is another handle to the same disk.
 #[derive(Clone, Default)]
 pub struct MemDisk {
     image: Arc<Mutex<Image>>,
@@ -321,6 +321,7 @@ impl std::fmt::Debug for MemDisk {
     }
 }
 
+#[doc(hidden)]
 impl Disk for MemDisk {
     type File = MemFile;
 
@@ -418,6 +419,7 @@ impl MemFile {
     }
 }
 
+#[doc(hidden)]
 impl DiskFile for MemFile {
     fn len(&self) -> io::Result<u64> {
         self.disk.image().len(self.ino)

@@ -23,7 +23,7 @@ impl Workload for Workers {
         let command = match random.below(10) {
             0..3 => Some(Command::Claim(Duration::from_millis(random.below(300)))),
             3..5 => self.held.pop().map(|(job, lease)| Command::Complete { job, lease }),
-            5 => Some(Command::Expire),
+            5 => Some(Command::Claim(Duration::from_hours(24))),
             6 => self.pushed.pop().map(Command::Cancel),
             _ => None,
         };
@@ -60,6 +60,7 @@ fn the_queue_survives_every_fault() {
     let report = simulation().check("distinct leases", leases_are_distinct).seeds(0..6).try_run();
     let report = report.unwrap_or_else(|failure| panic!("{failure}"));
     assert!(report.retries > 0 && report.crashes > 0 && report.snapshots > 0, "{report}");
+    assert!(report.deadlines > 0, "{report}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Request ids, workloads with state, messages of invariants, and the length of a run.
 
-use holdfast_durable::application::{Application, Context};
+use holdfast_durable::application::{App, Context};
 use holdfast_sim::lab::{AppHarness, Random, Simulation, Workload};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ struct Tickets<const WINDOW: u64> {
     returned: u64,
 }
 
-impl<const WINDOW: u64> Application for Tickets<WINDOW> {
+impl<const WINDOW: u64> App for Tickets<WINDOW> {
     type Command = Option<u64>;
     type Reply = u64;
 
@@ -89,7 +89,7 @@ type ByItem = std::collections::HashMap<u64, f64>;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Ratings(ByItem);
 
-impl Application for Ratings {
+impl App for Ratings {
     type Command = (u64, f64);
     type Reply = ();
 

@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "these are the mistakes")]
 
 use super::counter::{self, CORRECT, State, Storage, read, replace, write_and_rename};
-use holdfast_durable::application::{Application as App, Context};
+use holdfast_durable::application::{App, Context};
 use holdfast_log::disk::Disk;
 use holdfast_sim::lab::{AppHarness, Harness, MemDisk, Simulation};
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,7 @@
 
 mod applications;
 mod counter;
+mod deadlines;
 mod gallery;
 mod reports;
 mod stores;

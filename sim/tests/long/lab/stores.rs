@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use holdfast_consensus::conformance::{self, MachineFactory, history};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
-use holdfast_durable::application::{Application, Context};
+use holdfast_durable::application::{App, Context};
 use holdfast_durable::internal::{StoreMachine, encode_named};
 use holdfast_durable::store::{Disk, Note, OnDisk, RealDisk, Store};
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
@@ -18,7 +18,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Sum(u64);
 
-impl Application for Sum {
+impl App for Sum {
     type Command = u64;
     type Reply = u64;
 

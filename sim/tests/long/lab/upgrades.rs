@@ -1,7 +1,7 @@
 //! Upgrades from one version of an application to the next: a correct one, and each usual mistake.
 
 use super::gallery::assert_reported;
-use holdfast_durable::application::{Application, Context};
+use holdfast_durable::application::{App, Context};
 use holdfast_sim::lab::{AppHarness, Simulation};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ enum OldCommand {
     Add(u64),
 }
 
-impl Application for Old {
+impl App for Old {
     type Command = (OldCommand,);
     type Reply = u64;
 
@@ -49,9 +49,7 @@ impl<const NEEDS: u16, const LIMIT: u64, const START: u64> Default for New<NEEDS
     }
 }
 
-impl<const NEEDS: u16, const LIMIT: u64, const START: u64> Application
-    for New<NEEDS, LIMIT, START>
-{
+impl<const NEEDS: u16, const LIMIT: u64, const START: u64> App for New<NEEDS, LIMIT, START> {
     type Command = (Command,);
     type Reply = u64;
 
@@ -75,7 +73,7 @@ impl<const NEEDS: u16, const LIMIT: u64, const START: u64> Application
 
 fn upgrade<A>() -> Simulation<AppHarness<A>>
 where
-    A: Application<Command = (Command,), Reply = u64> + Clone + Debug + PartialEq,
+    A: App<Command = (Command,), Reply = u64> + Clone + Debug + PartialEq,
 {
     Simulation::of_app::<A>(|random| match random.below(10) {
         0 | 1 => (Command::Reset,),
@@ -120,7 +118,7 @@ fn a_version_that_wraps_the_state() {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Wider(New, u64);
 
-    impl Application for Wider {
+    impl App for Wider {
         type Command = (Command,);
         type Reply = u64;
 
@@ -139,7 +137,7 @@ fn a_version_that_stores_a_set_as_a_list() {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Listed(u64, Vec<u64>);
 
-    impl Application for Listed {
+    impl App for Listed {
         type Command = (OldCommand,);
         type Reply = u64;
 
@@ -161,7 +159,7 @@ struct Account {
     balance: u64,
 }
 
-impl Application for Account {
+impl App for Account {
     type Command = serde_json::Value;
     type Reply = u64;
 
@@ -181,7 +179,7 @@ struct Counted<const FROM: u16> {
     migrations: Vec<u64>,
 }
 
-impl<const FROM: u16> Application for Counted<FROM> {
+impl<const FROM: u16> App for Counted<FROM> {
     type Command = serde_json::Value;
     type Reply = u64;
 
@@ -232,7 +230,7 @@ fn a_new_command_that_the_gate_cannot_see() {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Opaque(New);
 
-    impl Application for Opaque {
+    impl App for Opaque {
         type Command = Hidden;
         type Reply = u64;
 

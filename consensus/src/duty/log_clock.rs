@@ -1,6 +1,6 @@
-//! Estimates log time between entries.
+//! Estimates log time between entries, so that a host knows when to propose an entry that is due at a log time.
 
-use holdfast_consensus::{Index, Micros};
+use crate::types::{Index, Micros};
 
 /// An applied entry and its log time.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
@@ -37,5 +37,22 @@ impl LogClock {
             Index(0) => 0,
             _ => self.entry.time.saturating_add(now.saturating_sub(self.observed_at)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_time_continues_from_the_last_entry_even_if_that_sets_it_back() {
+        let mut clock = LogClock::default();
+        assert_eq!(clock.at(900), 0);
+        clock.observe(EntryTime { index: Index(7), time: 100 }, 1000);
+        clock.observe(EntryTime { index: Index(7), time: 100 }, 2000);
+        assert_eq!((clock.at(1000), clock.at(1500)), (100, 600));
+        // The next leader had restarted, and counted less time.
+        clock.observe(EntryTime { index: Index(8), time: 150 }, 3000);
+        assert_eq!(clock.at(3010), 160);
     }
 }
