@@ -73,7 +73,7 @@ pub trait App: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// deadline moves or disappears. Otherwise the leader keeps committing it.
     ///
     /// In the upgrade that adds this method, deadlines start once the cluster has moved to the new version. Later
-    /// versions must keep it, like any command that the log may hold.
+    /// versions must return the same command.
     fn deadline_command() -> Option<Self::Command> {
         None
     }

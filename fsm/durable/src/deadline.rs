@@ -20,6 +20,9 @@ const RECORD_EVERY: Duration = Duration::from_secs(4);
 /// The least time between two proposals. Deadlines that are closer together share an entry.
 const SPACING: Micros = 10_000;
 
+pub(crate) const NO_COMMAND: &str =
+    "`deadline` names a time, but `deadline_command` returns no command for it";
+
 /// Decides when a leader proposes an entry for a deadline.
 #[derive(Debug, Default)]
 pub struct Timer {
@@ -63,10 +66,7 @@ impl<A: Protocol> State<A> {
             return Ok(None);
         }
         let deadline = executor.deadline(&self.app, &self.context(entry))?;
-        assert!(
-            deadline.is_none() || self.own.has_deadlines(),
-            "`deadline` names a time, but `deadline_command` returns no command for it; implement both"
-        );
+        assert!(deadline.is_none() || self.own.has_deadlines(), "{NO_COMMAND}");
         Ok(deadline)
     }
 

@@ -5,6 +5,7 @@
 
 use crate::application::{App, Context};
 use crate::batch::panic_message;
+use crate::deadline::NO_COMMAND;
 use crate::hash::named_hash;
 use crate::protocol::Protocol;
 use crate::state::{Metadata, State};
@@ -39,14 +40,26 @@ pub(crate) fn run_pending<A: Protocol>(
 ) -> Result<(), String> {
     let context = Context::new(metadata.applied.index.0, Duration::from_micros(metadata.time));
     for version in pending::<A>(metadata) {
-        let why = match catch_unwind(AssertUnwindSafe(|| step(&context.with_version(version)))) {
-            Ok(Ok(())) => continue,
-            Ok(Err(error)) => format!("fails: {error}"),
-            Err(payload) => format!("panics: {}", panic_message(&*payload)),
-        };
-        return Err(format!("`migrate` to version {version} {why}"));
+        attempt(|| step(&context.with_version(version)))
+            .map_err(|why| format!("`migrate` to version {version} {why}"))?;
     }
     Ok(())
+}
+
+/// Calls `deadline` on a migrated state, as the entry of the upgrade will.
+pub(crate) fn try_deadline<A: Protocol>(
+    deadline: impl FnOnce() -> Result<Option<Duration>, String>,
+) -> Result<(), String> {
+    let deadline = attempt(deadline).map_err(|why| format!("`deadline` {why}"))?;
+    (deadline.is_none() || A::deadline_command().is_some()).ok_or_else(|| NO_COMMAND.to_owned())
+}
+
+/// Runs the user's code. An error says whether it fails or panics.
+fn attempt<T>(code: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    match catch_unwind(AssertUnwindSafe(code)) {
+        Ok(result) => result.map_err(|error| format!("fails: {error}")),
+        Err(payload) => Err(format!("panics: {}", panic_message(&*payload))),
+    }
 }
 
 /// Runs the pending migrations on a copy.
@@ -55,6 +68,7 @@ pub(crate) fn migrate<A: App>(mut copy: A, metadata: &Metadata, depth_max: usize
         copy.migrate(context);
         Ok(())
     })?;
+    try_deadline::<A>(|| Ok(copy.deadline(A::VERSION)))?;
     match value::encode_within(&copy, false, depth_max) {
         Ok(_) => Ok(named_hash(&copy)),
         Err(why) => Err(format!("the migrated state cannot be stored: {why}")),

@@ -81,13 +81,11 @@ impl<const VERSION: u16> App for Queue<VERSION> {
                 let mut held = self.leased.extract_if(job..=job, |_, it| it.id == lease);
                 held.next().map_or(Reply::NotFound, |_| Reply::Done)
             }
-            // ANCHOR: expire
             Command::Expire => {
                 let expired = self.leased.extract_if(.., |_, lease| lease.expires <= now);
                 self.ready.extend(expired.map(|(job, lease)| (job, lease.text)));
                 Reply::Done
             }
-            // ANCHOR_END: expire
             Command::Cancel(job) => {
                 self.ready.remove(&job).map_or(Reply::NotFound, |_| Reply::Done)
             }

@@ -233,3 +233,44 @@ fn the_deadline_of_an_initial_state_needs_no_client() {
         host.stop().await.expect("a graceful stop");
     });
 }
+
+/// Version 3 has forgotten its command, so it would stop every member at the entry of its upgrade.
+#[test]
+fn a_faulty_deadline_fails_while_a_rollback_is_possible() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    #[serde(rename = "Alarm")]
+    struct Silent {
+        at: Option<Duration>,
+        rings: Vec<Duration>,
+    }
+
+    impl App for Silent {
+        type Command = Command;
+        type Reply = Option<Duration>;
+        const VERSION: u16 = 3;
+
+        fn apply(&mut self, _: Command, _: &Context) -> Option<Duration> {
+            self.at
+        }
+
+        fn deadline(&self, _: u16) -> Option<Duration> {
+            self.at
+        }
+    }
+
+    async fn is_rejected<Old: Ringing, New: Replicated>() {
+        let cluster = Cluster::new(1);
+        let old = cluster.start_all::<Old>().await;
+        set(&old[0], Duration::from_secs(60)).await;
+        // The member takes a checkpoint meanwhile.
+        sleep(Duration::from_secs(10)).await;
+        stop_all(&old).await;
+        let error =
+            cluster.start_with::<New>(1, cluster.builder(1)).await.expect_err("it is faulty");
+        assert!(error.to_string().contains("`deadline_command` returns no command"), "{error}");
+        stop_all(&cluster.start_all::<Old>().await).await;
+    }
+
+    Testbed::run(is_rejected::<Alarm<1>, Silent>());
+    Testbed::run(is_rejected::<Stored<1>, OnDisk<Journaled<Silent>>>());
+}

@@ -11,8 +11,19 @@ use holdfast_durable::protocol::Protocol;
 use holdfast_env as env;
 use std::time::Duration;
 
-/// The pause after a proposal that has failed.
+/// The pause after a [`Delay`].
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Why the timer has made no progress.
+#[derive(Debug, thiserror::Error)]
+enum Delay {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(
+        "`deadline_command` has left its deadline in place; that command must handle everything that is due"
+    )]
+    Unmoved,
+}
 
 /// Runs until it is dropped.
 pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>) {
@@ -30,7 +41,7 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>) {
             Err(error) => {
                 let text = error.to_string();
                 if log_limiter.is_due("deadline", &text) {
-                    tracing::warn!("the entry for a deadline is postponed: {text}");
+                    tracing::warn!("the application's timer is delayed: {text}");
                 }
                 env::sleep(RETRY_AFTER).await;
             }
@@ -43,7 +54,7 @@ async fn step<A: Protocol>(
     host: &HostCore,
     view: &View<A>,
     timer: &mut Timer,
-) -> Result<Option<Duration>, CallError> {
+) -> Result<Option<Duration>, Delay> {
     let status = host.primary.state.get();
     let applied_term = status.replica.as_ref().map(|it| it.applied.last.term);
     // An earlier leader's entries may have handled the deadline, so a new leader applies those first.
@@ -60,10 +71,13 @@ async fn step<A: Protocol>(
         proposer.prepare().await?;
         return Ok(Some(RETRY_AFTER));
     }
-    let wait = timer.wait(&view.summary(), clock::now());
+    let summary = view.summary();
+    let wait = timer.wait(&summary, clock::now());
     if wait == Some(Duration::ZERO) {
         timer.on_proposal(clock::now());
-        proposer.propose_deadline().await?;
+        if proposer.propose_deadline().await? && view.summary().deadline == summary.deadline {
+            return Err(Delay::Unmoved);
+        }
     }
     Ok(wait)
 }

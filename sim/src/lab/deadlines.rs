@@ -38,6 +38,8 @@ struct Task {
     timer: Timer,
     /// The proposal that it waits for.
     proposal: Option<Ticket>,
+    /// Idle time was skipped, in which its timer would have recorded log time.
+    has_missed_entries: bool,
 }
 
 #[derive(Default)]
@@ -45,8 +47,6 @@ pub(super) struct Deadlines {
     /// By node.
     tasks: BTreeMap<usize, Task>,
     proposals: u128,
-    /// The idle time that was skipped. It has passed on the timers' clocks too.
-    skipped: Micros,
     /// The last committed entry at the latest skip.
     skipped_at: Index,
     /// The deadlines that were applied after the clients were done.
@@ -88,11 +88,13 @@ impl Embedded {
         }
         self.oracle.transcript.commands.push((at.index, Rc::clone(command), false));
         self.oracle.transcript.counts.deadlines += 1;
-        if self.summary().and_then(|it| it.deadline) == before {
+        let after = self.summary().and_then(|it| it.deadline);
+        // A deadline that follows the time of each entry is always due too.
+        if after == before || after == Some(time) {
             let what = format!(
                 "the command for a deadline leaves that deadline in place, so the leader would commit it again. It \
                  must handle everything that is due at `Context::time`, including that very time. {command:?} at \
-                 {at} has the log time {time:?}, and the deadline is still {before:?}"
+                 {at} has the log time {time:?}, and the deadline is then {after:?}"
             );
             return Err(Violation::new(PROPERTY, what));
         }
@@ -142,7 +144,7 @@ fn skip_to(world: &mut WorldOf<Embedded>, time: Micros) {
     let Some(summary) = world.subject.summary() else { return };
     let deadlines = &mut world.subject.deadlines;
     if time > summary.time && summary.applied > deadlines.skipped_at {
-        deadlines.skipped += time - summary.time;
+        deadlines.tasks.values_mut().for_each(|task| task.has_missed_entries = true);
         deadlines.skipped_at = summary.applied;
         world.skip_log_time(time);
     }
@@ -165,7 +167,7 @@ pub(super) fn poll(world: &mut WorldOf<Embedded>) {
 
 /// True if this node believes that it leads, and its timer asks for an entry. Its state may be out of date.
 fn is_due(world: &mut WorldOf<Embedded>, node: usize) -> bool {
-    let now = timer_time(world, node);
+    let now = world.local_time(node);
     let machine = &world.nodes[node];
     let leads =
         |process: &&Process<Embedded>| process.replica.core().leader() == Some(machine.member);
@@ -175,11 +177,12 @@ fn is_due(world: &mut WorldOf<Embedded>, node: usize) -> bool {
     };
     let summary = release.summary(&process.view);
     let task = world.subject.deadlines.tasks.entry(node).or_default();
-    task.timer.wait(&summary, now) == Some(Duration::ZERO) && task.proposal.is_none()
+    let wait = task.timer.wait(&summary, now);
+    wait.is_some_and(|wait| wait.is_zero() || task.has_missed_entries) && task.proposal.is_none()
 }
 
 fn propose(world: &mut WorldOf<Embedded>, node: usize) {
-    let now = timer_time(world, node);
+    let now = world.local_time(node);
     world.subject.deadlines.proposals += 1;
     let nonce = world.subject.deadlines.proposals;
     let Some(command) = world.subject.deadline_entry(node, &world.nodes, nonce) else { return };
@@ -188,8 +191,5 @@ fn propose(world: &mut WorldOf<Embedded>, node: usize) {
     let task = world.subject.deadlines.tasks.entry(node).or_default();
     task.timer.on_proposal(now);
     task.proposal = Some(ticket);
-}
-
-fn timer_time(world: &WorldOf<Embedded>, node: usize) -> Micros {
-    world.local_time(node) + world.subject.deadlines.skipped
+    task.has_missed_entries = false;
 }

@@ -3,6 +3,7 @@
 use super::settings::StoreSettings;
 use super::{Directory, Note, Result, Store};
 use crate::application::Context;
+use crate::deadline::NO_COMMAND;
 use crate::hash::named_hash;
 use crate::value;
 use holdfast_disk::tree::remove_tree;
@@ -107,7 +108,7 @@ impl Step {
         vec![(vec![0], Self::key(self.number)), (Self::key(self.number), vec![0, u8::MAX])]
     }
 
-    /// Returns the uncommitted transaction, and a hash of the reply.
+    /// Returns the uncommitted transaction, and a hash of the reply and the deadline.
     fn run<'a, S: Store>(&self, store: &'a mut S) -> Result<(S::Transaction<'a>, u64)> {
         let time = Duration::from_secs(self.number);
         let context = Context::new(self.number + 1, time).with_version(S::VERSION);
@@ -120,7 +121,9 @@ impl Step {
         for (key, value) in self.notes() {
             S::set_note(&mut transaction, &key, Some(&value)).map_err(during("set_note"))?;
         }
-        Ok((transaction, named_hash(&reply)))
+        let deadline = S::deadline(&transaction, S::VERSION).map_err(during("deadline"))?;
+        ensure(deadline.is_none() || S::deadline_command().is_some(), NO_COMMAND)?;
+        Ok((transaction, named_hash(&(reply, deadline))))
     }
 
     fn commit<S: Store>(&self, store: &mut S) -> Result<u64> {

@@ -12,7 +12,7 @@ use crate::cursor::Cursor;
 use crate::format::BUFFER_BYTES;
 use crate::lease::Lease;
 use crate::state::{Metadata, State};
-use crate::trial::{TrialError, pending, run_pending};
+use crate::trial::{TrialError, pending, run_pending, try_deadline};
 use holdfast_disk::{DiskFile, is_full};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
@@ -106,11 +106,17 @@ impl<'a> Scratch<'a> {
     fn migrate<S: Store>(&self, store: &mut S, metadata: &Metadata) -> io::Result<()> {
         let mut transaction = store.begin().map_err(self.failed("begin"))?;
         let mut kind = io::ErrorKind::Other;
+        let mut describe = |method: &'static str, error: super::Error| {
+            let why = error.to_string();
+            kind = self.failed(method)(error).kind();
+            why
+        };
         let migrated = run_pending::<OnDisk<S>>(metadata, |at| {
-            S::migrate(&mut transaction, at).map_err(|error| {
-                let why = error.to_string();
-                kind = self.failed("migrate")(error).kind();
-                why
+            S::migrate(&mut transaction, at).map_err(|error| describe("migrate", error))
+        });
+        let migrated = migrated.and_then(|()| {
+            try_deadline::<OnDisk<S>>(|| {
+                S::deadline(&transaction, S::VERSION).map_err(|error| describe("deadline", error))
             })
         });
         migrated.map_err(|why| io::Error::new(kind, why))?;
