@@ -136,3 +136,36 @@ fn missing_or_mismatched_commit_changes_nothing() {
     assert!(String::from_utf8_lossy(&output.stdout).starts_with("0 of 3 patches apply"));
     assert_eq!(repository.git(&["status", "--porcelain"]), "");
 }
+
+#[test]
+fn variant_that_creates_a_file_is_rebased_with_its_broken_form() {
+    let repository = Repository::new();
+    let created = "--- /dev/null\n+++ b/src/new.rs\n@@ -0,0 +1,2 @@\n+one\n+two\n";
+    let changed = patch(10, " fn limit() -> usize {\n-    100\n+    new()\n }\n");
+    repository.write("sim/mutants/variants/new.patch", &format!("{changed}{created}"));
+    let diff = "--- a/src/new.rs\n+++ b/src/new.rs\n@@ -1,2 +1,2 @@\n one\n-two\n+three\n";
+    let broken = format!("base: new\n{HEADER}{diff}");
+    repository.write("sim/mutants/variants/new-broken.patch", &broken);
+    assert_eq!(repository.mutants(&["--check", "new"]).status.code(), Some(0));
+
+    repository.change_sources();
+    assert_eq!(repository.mutants(&["--check", "new-broken"]).status.code(), Some(1));
+    let output = repository.mutants(&["--rebase", "HEAD~1", "new"]);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed, "2 of 2 patches apply, 1 of them regenerated\n", "{output:?}");
+    assert!(repository.read("sim/mutants/variants/new.patch").ends_with(created));
+    assert_eq!(repository.read("sim/mutants/variants/new-broken.patch"), broken);
+    assert_eq!(repository.mutants(&["--check", "new"]).status.code(), Some(0));
+}
+
+#[test]
+fn patch_that_does_not_fit_its_base_is_rejected() {
+    let repository = Repository::new();
+    let diff = patch(10, " fn limit() -> usize {\n-    100\n+    1\n }\n");
+    for (base, why) in [("typo", "must be in the same folder"), ("half", "does not create")] {
+        repository.write("sim/mutants/second.patch", &format!("base: {base}\n{diff}"));
+        let output = repository.mutants(&["--check"]);
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(why), "{output:?}");
+    }
+}

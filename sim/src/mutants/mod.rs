@@ -12,6 +12,9 @@
 //! - `test PACKAGE WORDS...`: a package's tests, for a check that is backed by a second one, so
 //!   that no schedule exposes its removal. The properties are the names of the tests that must
 //!   fail.
+//!
+//! A broken form of a protocol variant may name that variant as its `base`. Its diff then changes
+//! only files that the variant creates.
 
 pub mod hunter;
 pub mod patch;
@@ -72,6 +75,8 @@ pub struct Mutant {
     pub detect: Detect,
     /// What it does.
     pub what: String,
+    /// The name of the patch that must be applied first.
+    pub base: Option<String>,
     /// The change.
     pub patch: Patch,
 }
@@ -91,17 +96,19 @@ impl Mutant {
             properties: field("property")?.split(" or ").map(|p| p.trim().to_owned()).collect(),
             detect: Detect::read(&field("detect")?)?,
             what: field("what")?,
+            base: base_of(head),
             patch: Patch::read(diff)?,
         })
     }
 
-    /// Parses only the diff of a file, for a search by random seeds alone. The header is optional
-    /// and ignored. Any property counts, and the search ends with its time budget.
+    /// Parses only the diff of a file, for a search by random seeds alone. The header is optional,
+    /// and only its base is read. Any property counts, and the search ends with its time budget.
     ///
     /// # Errors
     /// A description of the invalid part of the diff.
     pub fn without_hints(name: &str, text: &str) -> Result<Self, String> {
-        let patch = Patch::read(split(text)?.1)?;
+        let (head, diff) = split(text)?;
+        let patch = Patch::read(diff)?;
         let profile = hunter::campaign_for(&patch).to_owned();
         Ok(Self {
             name: name.to_owned(),
@@ -109,6 +116,7 @@ impl Mutant {
             properties: Vec::new(),
             detect: Detect::Run { profile, seeds: 1_000_000 },
             what: String::new(),
+            base: base_of(head),
             patch,
         })
     }
@@ -122,6 +130,13 @@ impl Mutant {
 
 /// Fields that every header has.
 const FIELDS: [&str; 4] = ["source", "property", "detect", "what"];
+/// The optional field.
+const BASE: &str = "base";
+
+fn base_of(head: &str) -> Option<String> {
+    let mut fields = head.lines().filter_map(|line| line.split_once(": "));
+    fields.find(|(key, _)| *key == BASE).map(|(_, name)| name.trim().to_owned())
+}
 
 /// Splits a file into its header and its diff.
 ///
@@ -135,7 +150,7 @@ fn fields_of(head: &str) -> Result<BTreeMap<&str, String>, String> {
     let mut fields: BTreeMap<&str, String> = BTreeMap::new();
     let mut last = None;
     for line in head.lines().filter(|line| !line.trim().is_empty()) {
-        let field = line.split_once(": ").filter(|(key, _)| FIELDS.contains(key));
+        let field = line.split_once(": ").filter(|(key, _)| FIELDS.contains(key) || *key == BASE);
         match (field, last) {
             (Some((key, value)), _) => {
                 fields.insert(key, value.trim().to_owned());

@@ -30,21 +30,30 @@ struct Change<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Patch {
     files: BTreeMap<String, Vec<Hunk>>,
+    /// The text of each file that it creates.
+    created: BTreeMap<String, String>,
 }
 
+/// The starts of the lines that precede a file's hunks, except for its new name.
+const FILE_HEADERS: [&str; 4] = ["--- ", "diff --git ", "new file mode ", "index "];
+
 impl Patch {
-    /// Reads a unified diff of existing files (`--- a/PATH`, `+++ b/PATH`, hunks).
+    /// Reads a unified diff (`--- a/PATH`, `+++ b/PATH`, hunks). It may create files, but not delete them.
     ///
     /// # Errors
     /// The line that is not understood, or a patch that changes nothing.
     pub fn read(text: &str) -> Result<Self, String> {
         let mut patch = Self::default();
         let mut path: Option<String> = None;
+        let mut is_new = false;
+        let mut new_paths = Vec::new();
         for line in text.lines() {
-            if ["--- ", "diff --git ", "index "].iter().any(|start| line.starts_with(start)) {
+            if FILE_HEADERS.iter().any(|start| line.starts_with(start)) {
                 path = None;
+                is_new = line == "--- /dev/null";
             } else if let Some(name) = line.strip_prefix("+++ b/") {
                 path = Some(name.trim_end().to_owned());
+                new_paths.extend(path.clone().filter(|_| is_new));
             } else if line.starts_with("@@ ") {
                 let path = path.clone().ok_or_else(|| format!("no file header before: {line}"))?;
                 let at = old_start(line).ok_or_else(|| format!("no line number in: {line}"))?;
@@ -57,12 +66,34 @@ impl Patch {
             }
         }
         let changes = patch.files.values().flatten().any(|hunk| hunk.old != hunk.new);
-        if changes { Ok(patch) } else { Err("the patch changes nothing".to_owned()) }
+        if !changes {
+            return Err("the patch changes nothing".to_owned());
+        }
+        for path in new_paths {
+            let hunks = patch.files.remove(&path).unwrap_or_default();
+            let lines = hunks.iter().flat_map(|hunk| &hunk.new);
+            patch.created.insert(path, lines.flat_map(|line| [line, "\n"]).collect());
+        }
+        Ok(patch)
     }
 
-    /// Files that it changes.
+    /// Returns one patch with the effect of `base` followed by this one.
+    ///
+    /// # Errors
+    /// This patch changes a file that `base` does not create, or a hunk does not match.
+    pub fn after(&self, base: &Self) -> Result<Self, String> {
+        let read = |path: &str| {
+            let text = base.created.get(path).cloned();
+            text.ok_or_else(|| format!("{path}: the base does not create this file"))
+        };
+        let mut both = base.clone();
+        both.created.extend(self.apply(&read)?);
+        Ok(both)
+    }
+
+    /// Files that it changes or creates.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
-        self.files.keys().map(String::as_str)
+        self.files.keys().chain(self.created.keys()).map(String::as_str)
     }
 
     /// Returns the patched text of each file. `read` supplies a file's current text.
@@ -73,7 +104,7 @@ impl Patch {
         &self,
         read: &dyn Fn(&str) -> Result<String, String>,
     ) -> Result<BTreeMap<String, String>, String> {
-        let mut changed = BTreeMap::new();
+        let mut changed = self.created.clone();
         for (path, hunks) in &self.files {
             let text = read(path)?;
             let mut lines: Vec<&str> = text.lines().collect();
@@ -97,7 +128,7 @@ impl Patch {
         &self,
         read: &dyn Fn(&str) -> Result<String, String>,
     ) -> Result<BTreeMap<String, String>, String> {
-        let mut changed = BTreeMap::new();
+        let mut changed = self.created.clone();
         for (path, hunks) in &self.files {
             let text = read(path)?;
             let mut lines: Vec<&str> = text.lines().collect();

@@ -29,7 +29,8 @@ impl PatchFile {
     }
 }
 
-/// Every mutant of a folder, by name. Without `hints`, the headers are ignored.
+/// Every mutant of a folder, by name. Without `hints`, the headers are ignored. The patch of a
+/// mutant with a base includes that base.
 pub(super) fn load(folder: &Path, hints: bool) -> Result<Vec<PatchFile>, String> {
     let failed = |e: std::io::Error| format!("{}: {e}", folder.display());
     let mut all = Vec::new();
@@ -40,5 +41,14 @@ pub(super) fn load(folder: &Path, hints: bool) -> Result<Vec<PatchFile>, String>
         }
     }
     all.sort_by(|a, b| a.mutant.name.cmp(&b.mutant.name));
+    for at in 0..all.len() {
+        let Mutant { name, base: Some(base), patch, .. } = &all[at].mutant else { continue };
+        let mut bases = all.iter().map(|file| &file.mutant).filter(|it| it.base.is_none());
+        let found = bases.find(|it| it.name == *base);
+        let found = found.ok_or_else(|| {
+            format!("{name}: its base {base} must be in the same folder, and have no base itself")
+        })?;
+        all[at].mutant.patch = patch.after(&found.patch).map_err(|e| format!("{name}: {e}"))?;
+    }
     Ok(all)
 }

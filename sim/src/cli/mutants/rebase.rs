@@ -18,6 +18,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// The mode of a file that a patch creates.
+const NEW_FILE_MODE: &str = "100644";
+
 /// The result of rebasing a patch.
 enum Outcome {
     /// The patch is unchanged.
@@ -159,10 +162,10 @@ impl Git {
         self.run(&["read-tree", tree], "")?;
         for (path, text) in texts {
             let staged = self.line(&["ls-files", "--stage", "--", path])?;
-            let mode = staged.split(' ').next().unwrap_or_default();
+            let mode = staged.split_once(' ').map_or(NEW_FILE_MODE, |(mode, _)| mode);
             let blob = self.run(&["hash-object", "-w", "--stdin"], text)?;
             let entry = format!("{mode},{},{path}", blob.trim_end());
-            self.run(&["update-index", "--cacheinfo", &entry], "")?;
+            self.run(&["update-index", "--add", "--cacheinfo", &entry], "")?;
         }
         self.line(&["write-tree"])
     }
@@ -200,6 +203,10 @@ impl Git {
         if diff.is_empty() {
             return Ok(Outcome::Left("the sources already contain this change".to_owned()));
         }
+        // It changes only files that its base creates, and no commit has those.
+        if file.mutant.base.is_some() {
+            return Ok(Outcome::Same);
+        }
         let (header, _) = split(&file.text)?;
         let text = header.to_owned() + &bare(&diff);
         let read_to = |path: &str| self.run(&["cat-file", "blob", &format!("{to}:{path}")], "");
@@ -214,7 +221,7 @@ impl Git {
 fn bare(diff: &str) -> String {
     let mut text = String::new();
     for line in diff.lines() {
-        if line.starts_with("diff --git ") || line.starts_with("index ") {
+        if ["diff --git ", "new file mode ", "index "].iter().any(|it| line.starts_with(it)) {
             continue;
         }
         let end = line.strip_prefix("@@ ").and_then(|rest| rest.find(" @@")).map(|at| at + 6);

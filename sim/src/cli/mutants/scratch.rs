@@ -19,8 +19,8 @@ pub(super) struct Scratch {
     source: PathBuf,
     build: PathBuf,
     /// The original contents of the mutated files. They come from the copy, because the workspace
-    /// may be edited meanwhile.
-    originals: BTreeMap<String, String>,
+    /// may be edited meanwhile. A file that the patch has created has none.
+    originals: BTreeMap<String, Option<String>>,
 }
 
 impl Scratch {
@@ -45,7 +45,8 @@ impl Scratch {
         self.restore()?;
         let changed = patch.apply(&|path| read(&self.source, path))?;
         for (path, text) in changed {
-            self.originals.insert(path.clone(), read(&self.source, &path)?);
+            let original = self.source.join(&path).exists().then(|| read(&self.source, &path));
+            self.originals.insert(path.clone(), original.transpose()?);
             write_if_changed(&self.source.join(&path), text.as_bytes())?;
         }
         Ok(())
@@ -54,7 +55,11 @@ impl Scratch {
     /// Reverts the current patch.
     pub(super) fn restore(&mut self) -> Result<(), String> {
         for (path, text) in std::mem::take(&mut self.originals) {
-            write_if_changed(&self.source.join(path), text.as_bytes())?;
+            let path = self.source.join(path);
+            match text {
+                Some(text) => write_if_changed(&path, text.as_bytes())?,
+                None => fs::remove_file(&path).map_err(|e| at_path(&path, e))?,
+            }
         }
         Ok(())
     }
@@ -178,6 +183,18 @@ fn at_path(path: &Path, error: std::io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn created_file_is_removed_with_its_patch() {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::write(root.path().join("old"), "a\n").expect("a file");
+        let mut scratch = Scratch::new(root.path(), &root.path().join("target")).expect("a copy");
+        let patch = Patch::read("--- /dev/null\n+++ b/new\n@@ -0,0 +1 @@\n+b\n").expect("a patch");
+        scratch.inject(&patch).expect("it applies");
+        assert_eq!(read(&scratch.source, "new").as_deref(), Ok("b\n"));
+        scratch.restore().expect("it is reverted");
+        assert_eq!(files(&scratch.source), Ok(BTreeSet::from(["old".into()])));
+    }
 
     #[test]
     fn test_output_yields_failures_and_count() {
