@@ -3,11 +3,14 @@
 //! The hash ignores the time and the random number generator. Writes are numbered relative to the
 //! last completed one, because only their order matters. Two paths to the same state therefore have
 //! the same hash even if they needed different numbers of writes.
+//!
+//! A search takes two states with the same hash for one, so it loses any change to a field that the
+//! hash omits. The patterns here and in `shared/fingerprint.rs` therefore name every field. A new
+//! one does not compile until it is hashed or listed as omitted.
 
 use super::Core;
 use super::leader::Leader;
-use super::role::Role;
-use crate::types::Seq;
+use super::role::{Candidate, Follower, PreCandidate, Role};
 use std::hash::{Hash, Hasher};
 
 /// 128-bit FNV-1a with a fixed byte order, so that the hash is the same on every machine.
@@ -65,72 +68,54 @@ impl Core {
 
     fn hash(&self, counts: bool) -> u128 {
         let mut h = Fnv(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d);
-        self.hash_shared(&mut h, counts);
-        self.hash_disk(&mut h);
+        self.shared.hash_state(&mut h, counts);
         self.hash_role(&mut h, counts);
         h.0
-    }
-
-    fn hash_shared(&self, h: &mut Fnv, counts: bool) {
-        let s = &self.shared;
-        (s.config.member, s.hard(), self.relative_seq(s.hard_seq()), s.commit(), s.leader).hash(h);
-        (s.leader_seen_at.is_some(), s.low_disk, s.disk_full, s.stopped, s.announce_commit).hash(h);
-        s.contact.map(|c| (c.leader, c.term, c.commit, c.own_term)).hash(h);
-        (&s.incoming_snapshot, s.last_fetch_id.0 * u64::from(counts), s.last_transfer_id).hash(h);
-        for (seq, reply) in s.deferred.waiting() {
-            (self.relative_seq(*seq), reply).hash(h);
-        }
-        (s.log.base(), s.log.last(), s.log.terms(), s.log.memberships()).hash(h);
-        s.log.snapshot().hash(h);
-        (s.log.corrupt_entries(), s.fenced, s.applying).hash(h);
-        s.repair.hash_state(h);
-        if let Some(lease_grants) = s.lease_grants.fingerprint_state() {
-            lease_grants.hash(h);
-        }
-        for entry in s.log.tail().iter() {
-            (entry.id, &entry.body).hash(h);
-        }
-    }
-
-    fn hash_disk(&self, h: &mut Fnv) {
-        let d = &self.shared.disk;
-        (self.relative_seq(d.next()), d.durable(), d.hard(), d.poisoned(), d.ack_limit()).hash(h);
-        d.reset().map(|(seq, meta)| (self.relative_seq(*seq), meta)).hash(h);
-        for pending in d.pending() {
-            (self.relative_seq(pending.seq), pending.end, pending.hard).hash(h);
-        }
-    }
-
-    /// Returns the distance of a write from the last completed one, or zero if it has completed.
-    fn relative_seq(&self, seq: Seq) -> u64 {
-        seq.0.saturating_sub(self.shared.disk.done().0)
     }
 
     fn hash_role(&self, h: &mut Fnv, counts: bool) {
         self.role.kind().hash(h);
         match &self.role {
-            Role::Follower(role) => {
-                (role.deadline < role.timeout, role.paused_at.is_some()).hash(h)
+            Role::Follower(Follower { timeout, deadline, paused_at }) => {
+                (deadline < timeout, paused_at.is_some()).hash(h);
             }
-            Role::PreCandidate(role) => (&role.votes, self.shared.now < role.yields_until).hash(h),
+            Role::PreCandidate(PreCandidate { votes, yields_until, deadline: _, resend_at: _ }) => {
+                (votes, self.shared.now < *yields_until).hash(h);
+            }
             Role::Candidate(role) => {
-                (&role.votes, role.deadline.is_some(), role.transfer).hash(h);
-                (&role.unasked, role.asked_early && role.deadline.is_none()).hash(h);
+                let Candidate { deadline, votes, unasked, asked_early, transfer, resend_at: _ } =
+                    role;
+                (votes, deadline.is_some(), transfer).hash(h);
+                (unasked, *asked_early && deadline.is_none()).hash(h);
             }
             Role::Leader(leader) => self.hash_leader(leader, h, counts),
         }
     }
 
     fn hash_leader(&self, leader: &Leader, h: &mut Fnv, counts: bool) {
-        (leader.term_start, leader.uncommitted_bytes()).hash(h);
-        (
-            leader.transfer.as_ref().map(|t| (t.to, t.is_for_stall, t.awaits_target)),
-            leader.transfer_retry_at > 0,
-        )
-            .hash(h);
-        let broadcast = leader.reads.newest_broadcast();
-        let offer = leader.transfer.as_ref().filter(|t| t.is_for_stall);
-        for (member, p) in &leader.peers {
+        let Leader {
+            term_start,
+            peers,
+            round,
+            uncommitted_bytes,
+            reads,
+            transfer,
+            transfer_retry_at,
+            // Omitted: these follow from the log.
+            peers_config_index: _,
+            counted_from: _,
+            // Omitted: times.
+            quorum_check_at: _,
+            heartbeat_at: _,
+            lease: _,
+            commit_time: _,
+        } = leader;
+        (term_start, uncommitted_bytes).hash(h);
+        transfer.as_ref().map(|t| (t.to, t.is_for_stall, t.awaits_target)).hash(h);
+        (*transfer_retry_at > 0).hash(h);
+        let broadcast = reads.newest_broadcast();
+        let offer = transfer.as_ref().filter(|t| t.is_for_stall);
+        for (member, p) in peers {
             (member, p.matched, p.next, p.state, p.inflight()).hash(h);
             let (min_round, commit_sent, fetch, low_disk) = p.fingerprint_state();
             (commit_sent, fetch.is_some(), low_disk, p.was_offered).hash(h);
@@ -139,12 +124,12 @@ impl Core {
                 (fetch, min_round, p.replied_round, offered_after).hash(h);
             } else {
                 // Rounds affect behaviour only through these comparisons.
-                (min_round > leader.round).hash(h);
-                offered_after.map(|round| p.replied_round > round).hash(h);
-                for before in leader.reads.in_flight() {
+                (min_round > *round).hash(h);
+                offered_after.map(|before| p.replied_round > before).hash(h);
+                for before in reads.in_flight() {
                     (p.replied_round > *before).hash(h);
                 }
-                for (_, after) in leader.reads.fingerprint_state() {
+                for (_, after) in reads.fingerprint_state() {
                     (p.replied_round > after).hash(h);
                 }
             }
@@ -153,13 +138,13 @@ impl Core {
                     .hash(h);
             }
             if let Some(last) = p.down_after_round {
-                (leader.round - last).hash(h);
+                (round - last).hash(h);
             }
         }
         if counts {
-            (leader.round, broadcast, leader.reads.in_flight()).hash(h);
+            (round, broadcast, reads.in_flight()).hash(h);
         }
-        for (read, after) in leader.reads.fingerprint_state() {
+        for (read, after) in reads.fingerprint_state() {
             read.hash(h);
             if counts {
                 after.hash(h);

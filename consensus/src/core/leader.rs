@@ -74,10 +74,10 @@ pub(crate) struct Leader {
     /// When the next heartbeat is due.
     pub(crate) heartbeat_at: Micros,
     /// The weight of the uncommitted entries from `counted_from` onwards, for backpressure.
-    uncommitted_bytes: usize,
+    pub(super) uncommitted_bytes: usize,
     /// The first index included in `uncommitted_bytes`. Earlier entries were committed or not in
     /// memory when this leader was elected, so their weight is neither added nor subtracted.
-    counted_from: Index,
+    pub(super) counted_from: Index,
     /// Linearizable reads that wait for a quorum to confirm this leader (dissertation 6.4).
     pub(crate) reads: Reads,
     /// The leadership transfer in progress (dissertation 3.10).

@@ -150,7 +150,35 @@ impl Progress {
 
     /// The state that decides which replies count and what is sent again, for the fingerprint.
     pub(crate) const fn fingerprint_state(&self) -> (u64, Index, Option<FetchId>, bool) {
-        (self.min_round, self.commit_sent, self.fetch, self.low_disk)
+        let Self {
+            min_round,
+            commit_sent,
+            fetch,
+            low_disk,
+            // The fingerprint reads these itself.
+            matched: _,
+            next: _,
+            state: _,
+            inflight: _,
+            replied_round: _,
+            down_after_round: _,
+            was_offered: _,
+            catch_up: _,
+            // Omitted: it follows from `inflight`.
+            inflight_bytes: _,
+            // Omitted: times, and the detection of slow or lossy links and disks.
+            advanced_at: _,
+            added_at: _,
+            replied_at: _,
+            lease_until: _,
+            retry_at: _,
+            round_trip: _,
+            overtaken_write: _,
+            missed_appends: _,
+            overtaking: _,
+            overdue: _,
+        } = *self;
+        (min_round, commit_sent, fetch, low_disk)
     }
 
     /// When the peer last replied, or when it was added if it has never replied.

@@ -1,6 +1,8 @@
 //! The state that all roles have (Raft figure 2, state on all servers), and the effects of the
 //! current step.
 
+mod fingerprint;
+
 use super::deferred::{DeferredReplies, DeferredReply, vote_granted};
 use super::disk::Disk;
 use super::effects::Effects;
