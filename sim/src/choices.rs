@@ -81,6 +81,8 @@ streams! {
     Change = "change",
     /// A protocol event at a node that may trigger a fault, counted for each kind of event.
     Aim = "aim",
+    /// The phase of lasting partial partitions, with its stages and its progress checks.
+    Partition = "partition",
 }
 
 impl Stream {

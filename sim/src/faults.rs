@@ -87,6 +87,16 @@ pub enum Fault {
     CopyStarted,
     /// A member's files were moved to another disk.
     Moved,
+    /// For many election timeouts, every member reached only one member, the hub.
+    LastingStar,
+    /// For many election timeouts, every member reached only its neighbours in a row.
+    LastingChain,
+    /// For many election timeouts, two sets of members were connected only through the hub.
+    LastingBridge,
+    /// The hub of such a partition lacked the end of the newest log.
+    StaleHub,
+    /// The hub of such a partition had entries that conflict with the newest log.
+    DivergentHub,
 }
 
 impl Fault {
@@ -135,12 +145,17 @@ impl Fault {
             Self::RolledBack => "rolled_back",
             Self::CopyStarted => "copy_started",
             Self::Moved => "moved",
+            Self::LastingStar => "lasting_star",
+            Self::LastingChain => "lasting_chain",
+            Self::LastingBridge => "lasting_bridge",
+            Self::StaleHub => "stale_hub",
+            Self::DivergentHub => "divergent_hub",
         }
     }
 }
 
 /// Every fault, in the order of reports.
-pub const ALL: [Fault; 41] = [
+pub const ALL: [Fault; 46] = [
     Fault::Crash,
     Fault::Kill,
     Fault::EffectBoundary,
@@ -182,6 +197,11 @@ pub const ALL: [Fault; 41] = [
     Fault::RolledBack,
     Fault::CopyStarted,
     Fault::Moved,
+    Fault::LastingStar,
+    Fault::LastingChain,
+    Fault::LastingBridge,
+    Fault::StaleHub,
+    Fault::DivergentHub,
 ];
 
 /// How often each fault was injected.

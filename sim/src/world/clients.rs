@@ -82,11 +82,6 @@ impl<O: Debug> Clients<O> {
         self.all[client].work.as_mut().map(|work| &mut work.operation)
     }
 
-    /// Sets the number of operations after which a client is done, and returns the old one.
-    pub(super) const fn set_quota(&mut self, quota: u64) -> u64 {
-        std::mem::replace(&mut self.quota, quota)
-    }
-
     /// Returns the call that a client waits for: its ticket, its node and when it began.
     pub(super) fn pending_call(&self, client: usize) -> Option<(Ticket, usize, Micros)> {
         let (ticket, node) = self.all[client].ticket?;
@@ -199,15 +194,34 @@ impl<S: Subject> WorldOf<S> {
             return;
         }
         self.choices.enter_at(Stream::Op, actor, next);
-        let pause = self.lasting.pause().unwrap_or(self.setup.pause_before(next));
+        let pause = self.lasting.pause().or(self.pause_in_partitions());
+        let pause = pause.unwrap_or(self.setup.pause_before(next));
         let at = self.choices.when("time", self.now, pause);
         self.choices.leave();
         self.queue.push(at, Event::RunClient { client, turn });
     }
 
+    /// Makes the clients work again, without a quota. Returns their old quota.
+    pub(super) fn resume_clients(&mut self) -> u64 {
+        let quota = std::mem::replace(&mut self.clients.quota, u64::MAX);
+        (0..self.setup.clients).for_each(|client| self.next_operation(client));
+        quota
+    }
+
+    /// Restores the clients' quota, and makes them repeat their pending calls.
+    pub(super) fn release_clients(&mut self, quota: u64) {
+        self.clients.quota = quota;
+        for client in 0..self.setup.clients {
+            self.skip_scheduled_operation(client);
+            if let Some((ticket, ..)) = self.clients.pending_call(client) {
+                self.on_client_timeout(client, ticket);
+            }
+        }
+    }
+
     /// Drops the operation that an idle client has scheduled. A tape has only one time for each operation, so it must
     /// not be scheduled again.
-    pub(super) fn skip_scheduled_operation(&mut self, client: usize) {
+    fn skip_scheduled_operation(&mut self, client: usize) {
         let c = &mut self.clients.all[client];
         if c.work.is_none() {
             c.operation = c.operation.saturating_add(1);

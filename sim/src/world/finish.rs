@@ -20,6 +20,7 @@ impl<S: Subject> WorldOf<S> {
             }
             Phase::MajorityHealed => self.poll_majority(),
             Phase::Slowed => self.poll_lasting_faults(),
+            Phase::Partitioned => self.poll_partial_partitions(),
             Phase::Healed => {
                 let awaits_entry = S::awaits_entry(self);
                 if !awaits_entry {
@@ -43,7 +44,7 @@ impl<S: Subject> WorldOf<S> {
                     self.progress.moved(self.now);
                     return Ok(());
                 }
-                if self.begin_lasting_faults() {
+                if self.begin_lasting_faults() || self.begin_partial_partitions() {
                     return Ok(());
                 }
                 self.phase = Phase::Restarted;

@@ -150,16 +150,18 @@ impl<S: Subject> WorldOf<S> {
         self.lasting.stage_began = (self.now, self.clients.finished());
         self.impose_lasting_faults();
         self.find_fastest_majority();
-        self.lasting.quota = self.clients.set_quota(u64::MAX);
-        (0..self.setup.clients).for_each(|client| self.next_operation(client));
+        self.lasting.quota = self.resume_clients();
         self.progress.moved(self.now);
         true
     }
 
+    pub(super) fn may_have_lasting_faults(&self) -> bool {
+        !self.setup.faults.is_empty() && self.setup.quota > 0 && !self.shares_machines()
+    }
+
     /// Also draws the faults, if the run has any.
     fn draw_whether_faults_last(&mut self) -> bool {
-        let is_suitable =
-            !self.setup.faults.is_empty() && self.setup.quota > 0 && !self.shares_machines();
+        let is_suitable = self.may_have_lasting_faults();
         self.choices.enter_at(Stream::Majority, Actor::World, 1);
         let begins = self.choices.chance("lasting-faults", if is_suitable { SHARE } else { 0 });
         if begins {
@@ -225,7 +227,7 @@ impl<S: Subject> WorldOf<S> {
         }
     }
 
-    fn is_down(&self, node: usize) -> bool {
+    pub(super) fn is_down(&self, node: usize) -> bool {
         !self.nodes[node].is_running()
             || self.nodes[node].is_out_of_service()
             || self.lasting.corrupted.is_some_and(|(corrupted, _)| corrupted == node)
@@ -363,17 +365,11 @@ impl<S: Subject> WorldOf<S> {
     fn end_lasting_faults(&mut self) {
         let ended = std::mem::take(&mut self.lasting);
         self.lasting.round = ended.round;
-        self.clients.set_quota(ended.quota);
         for node in 0..self.nodes.len() {
             self.set_slowness(node, Slowness::default());
             self.nodes[node].kept_down = false;
         }
-        for client in 0..self.setup.clients {
-            self.skip_scheduled_operation(client);
-            if let Some((ticket, ..)) = self.clients.pending_call(client) {
-                self.on_client_timeout(client, ticket);
-            }
-        }
+        self.release_clients(ended.quota);
         self.heal();
         // Jobs and messages keep the delays with which they have started.
         self.lasting.ends_at = self.now + ended.stage_length();

@@ -216,6 +216,7 @@ impl<S: Subject> WorldOf<S> {
             let broken = self.liveness.broken(*n).is_some() || self.nodes[*n].is_out_of_service();
             !broken
                 && self.lasting.may_call(*n)
+                && self.may_call_in_partitions(*n)
                 && (self.phase == Phase::Active || self.is_member(*n))
         };
         healthy.into_iter().find(serves).unwrap_or(picked)

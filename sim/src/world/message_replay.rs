@@ -22,7 +22,7 @@ pub(super) struct LatestMessages(BTreeMap<Slot, ([u64; 2], Message)>);
 impl<S: Subject> WorldOf<S> {
     /// Keeps a message that was sent, if this run may need it.
     pub(super) fn keep_latest(&mut self, from: usize, to: usize, message: &Message) {
-        if !self.setup.aims.replays() && !self.choices.is_tape() {
+        if !self.setup.aims.replays() && !self.choices.is_tape() && !self.replays_in_partitions() {
             return;
         }
         let kind = match message {

@@ -197,6 +197,12 @@ impl<S: Subject> WorldOf<S> {
 
     /// Cuts these directions of links for a while.
     pub(super) fn cut_for(&mut self, links: Vec<(usize, usize)>, span: Micros) {
+        let cut = self.cut_links(links);
+        self.queue.push(self.now + span, Event::Uncut { cut });
+    }
+
+    /// Cuts these directions of links, and returns the number of the cut.
+    pub(super) fn cut_links(&mut self, links: Vec<(usize, usize)>) -> u64 {
         for (from, to) in &links {
             self.network.cut(*from, *to);
         }
@@ -204,7 +210,7 @@ impl<S: Subject> WorldOf<S> {
         let cut = self.next_cut;
         self.note(None, || What::Cut { links: links.clone() });
         self.cuts.insert(cut, links);
-        self.queue.push(self.now + span, Event::Uncut { cut });
+        cut
     }
 
     pub(super) fn uncut(&mut self, cut: u64) {
