@@ -53,8 +53,8 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Returns the kinds of message that were sent but never delivered, except sporadic ones that
-    /// only a few seeds sent. The campaign is a pass only if there are none.
+    /// Returns the kinds of message that the campaign had to deliver, but did not. It is a pass only
+    /// if there are none.
     #[must_use]
     pub fn undelivered(&self) -> Vec<&'static str> {
         self.sum.messages.missed_by_campaign()

@@ -1,7 +1,8 @@
 //! Counts the messages of a campaign or a search by kind.
 //!
-//! A check says nothing about a message that no member received. If a kind was sent but never
-//! delivered, the check is therefore inconclusive. `Kind::delivery` lists the exceptions.
+//! A check says nothing about a message that no member received. It is therefore inconclusive
+//! unless it has delivered every kind. [`EXCEPTIONS`] relaxes that for the kinds of Holdfast's own
+//! protocol, so a kind that a variant adds must be delivered, even if the check never sent it.
 
 use holdfast_consensus::comparison::DigestReport;
 use holdfast_consensus::labels;
@@ -40,11 +41,11 @@ labels! {
     }
 }
 
-/// When a check must deliver a kind of message that it has sent.
+/// When a check must deliver a kind of message. None of these applies to a kind that was not sent.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum Delivery {
-    /// In every search and every campaign. Use this for the messages of a new protocol.
-    Required,
+    /// In every search and every campaign.
+    Repeated,
     /// In every search, and in a campaign in which [`SPORADIC_SEEDS`] seeds sent it.
     Sporadic,
     /// Like `Sporadic`, but a search may omit it if the election that it starts would exceed the
@@ -53,6 +54,36 @@ enum Delivery {
     /// Like `Sporadic`, but a search need not deliver it.
     Optional,
 }
+
+/// The kinds that a small check may have no reason to send. Do not list the messages of a variant.
+const EXCEPTIONS: &[(Kind, Delivery)] = &[
+    // Members repeat these until they arrive, and every run ends with a healthy cluster.
+    (Kind::PreVote, Delivery::Repeated),
+    (Kind::Vote, Delivery::Repeated),
+    (Kind::VoteReply, Delivery::Repeated),
+    (Kind::Heartbeat, Delivery::Repeated),
+    (Kind::Append, Delivery::Repeated),
+    (Kind::AppendReply, Delivery::Repeated),
+    // A run may send only a few of these, all while a fault lasts.
+    (Kind::SnapshotOffer, Delivery::Sporadic),
+    (Kind::SnapshotChunk, Delivery::Sporadic),
+    (Kind::SnapshotAck, Delivery::Sporadic),
+    (Kind::Forward, Delivery::Sporadic),
+    (Kind::ForwardReply, Delivery::Sporadic),
+    (Kind::ForwardCommitted, Delivery::Sporadic),
+    (Kind::ReadIndex, Delivery::Sporadic),
+    (Kind::ReadIndexReply, Delivery::Sporadic),
+    (Kind::Confirm, Delivery::Sporadic),
+    (Kind::ConfirmReply, Delivery::Sporadic),
+    (Kind::DigestReport, Delivery::Sporadic),
+    (Kind::Repair, Delivery::Sporadic),
+    (Kind::RepairReply, Delivery::Sporadic),
+    (Kind::Replicated, Delivery::Sporadic),
+    (Kind::PreVoteGrant, Delivery::StartsElection),
+    (Kind::TimeoutNow, Delivery::StartsElection),
+    // In a small search, all of these may arrive after the election and have no effect.
+    (Kind::PreVoteRejection, Delivery::Optional),
+];
 
 impl Kind {
     pub(crate) fn of(message: &Message) -> Self {
@@ -80,37 +111,6 @@ impl Kind {
             Message::Repair { .. } => Self::Repair,
             Message::RepairReply { .. } => Self::RepairReply,
             Message::Replicated { .. } => Self::Replicated,
-        }
-    }
-
-    const fn delivery(self) -> Delivery {
-        match self {
-            // Members repeat these until they arrive, and every run ends with a healthy cluster.
-            Self::PreVote
-            | Self::Vote
-            | Self::VoteReply
-            | Self::Heartbeat
-            | Self::Append
-            | Self::AppendReply => Delivery::Required,
-            // A run may send only a few of these, all while a fault lasts.
-            Self::SnapshotOffer
-            | Self::SnapshotChunk
-            | Self::SnapshotAck
-            | Self::Forward
-            | Self::ForwardReply
-            | Self::ForwardCommitted
-            | Self::ReadIndex
-            | Self::ReadIndexReply
-            | Self::Confirm
-            | Self::ConfirmReply
-            | Self::DigestReport
-            | Self::Repair
-            | Self::RepairReply
-            | Self::Replicated => Delivery::Sporadic,
-            Self::PreVoteGrant | Self::TimeoutNow => Delivery::StartsElection,
-            // A search with membership changes discards all of these. In a small search without
-            // changes, all may arrive after the election and have no effect.
-            Self::PreVoteRejection => Delivery::Optional,
         }
     }
 }
@@ -186,8 +186,8 @@ impl Traffic {
 
     /// Returns the kinds that make a campaign inconclusive.
     pub(crate) fn missed_by_campaign(&self) -> Vec<&'static str> {
-        self.undelivered(|row| match row.kind.delivery() {
-            Delivery::Required => true,
+        self.undelivered(EXCEPTIONS, |row, delivery| match delivery {
+            Delivery::Repeated => true,
             Delivery::Sporadic | Delivery::StartsElection | Delivery::Optional => {
                 row.seeds >= SPORADIC_SEEDS
             }
@@ -196,16 +196,45 @@ impl Traffic {
 
     /// Returns the kinds that make a search inconclusive.
     pub(crate) fn missed_by_search(&self) -> Vec<&'static str> {
-        self.undelivered(|row| match row.kind.delivery() {
-            Delivery::Required | Delivery::Sporadic => true,
+        self.undelivered(EXCEPTIONS, |row, delivery| match delivery {
+            Delivery::Repeated | Delivery::Sporadic => true,
             Delivery::StartsElection => !row.exceeded_terms,
             Delivery::Optional => false,
         })
     }
 
-    fn undelivered(&self, is_required: impl Fn(&Row) -> bool) -> Vec<&'static str> {
-        let sent = self.0.iter().flatten();
-        let missed = sent.filter(|row| row.counts.delivered == 0 && is_required(row));
-        missed.map(|row| row.kind.label()).collect()
+    fn undelivered(
+        &self,
+        exceptions: &[(Kind, Delivery)],
+        is_required: impl Fn(&Row, Delivery) -> bool,
+    ) -> Vec<&'static str> {
+        let is_missed = |at: &usize| {
+            let row = self.0[*at];
+            let is_delivered = row.is_some_and(|row| row.counts.delivered > 0);
+            let exception = exceptions.iter().find(|(kind, _)| *kind as usize == *at);
+            let is_excused = exception
+                .is_some_and(|(_, delivery)| row.is_none_or(|row| !is_required(&row, *delivery)));
+            !is_delivered && !is_excused
+        };
+        (0..self.0.len()).filter(is_missed).map(|at| Kind::LABELS[at]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_without_an_exception_must_be_delivered_even_if_it_was_not_sent() {
+        let mut others = EXCEPTIONS.to_vec();
+        others.retain(|(kind, _)| *kind != Kind::Repair);
+        let missed = |traffic: &Traffic| traffic.undelivered(&others, |_, _| false);
+        let mut traffic = Traffic::default();
+        assert!(traffic.missed_by_search().is_empty() && traffic.missed_by_campaign().is_empty());
+        assert_eq!(missed(&traffic), ["repair"]);
+        traffic.of(Kind::Repair).sent = 1;
+        assert_eq!(missed(&traffic), ["repair"]);
+        traffic.of(Kind::Repair).delivered = 1;
+        assert!(missed(&traffic).is_empty());
     }
 }

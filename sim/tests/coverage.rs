@@ -39,18 +39,18 @@ fn search_is_inconclusive_if_a_bound_keeps_a_kind_from_its_receiver() {
     ] {
         let (status, output) = text(&format!("explore {bounds}"));
         assert!(!output.contains(PASS), "{bounds}:\n{output}");
-        let (_, gaps) = output.split_once("INCONCLUSIVE sent but never delivered: ").expect(bounds);
+        let (_, gaps) = output.split_once("INCONCLUSIVE never delivered: ").expect(bounds);
         assert!(gaps.split([',', ';']).any(|it| it.trim() == kind), "{bounds}:\n{output}");
         assert_eq!(status, INCONCLUSIVE, "{bounds}");
     }
 }
 
 #[test]
-fn search_may_discard_every_pre_vote_rejection() {
+fn search_delivers_every_pre_vote_rejection() {
     let (status, report) = report("explore --voters 3 --timeouts 1 --entries 1 --crashes 0");
     let rejections = &report["messages"]["pre-vote-rejection"];
     assert!(rejections["sent"].as_u64() > Some(0), "{report}");
-    assert_eq!(rejections["discarded"], rejections["sent"]);
+    assert_eq!(rejections["delivered"], rejections["sent"]);
     assert_eq!((status, &report["inconclusive"]), (0, &Value::Null));
 }
 
@@ -74,7 +74,9 @@ fn search_may_omit_a_message_whose_election_exceeds_the_terms() {
 fn search_must_reach_the_named_marks() {
     let reached = "--require-mark event-stepped-down-lost-quorum";
     let search = "explore --nodes 2 --terms 1 --entries 0 --crashes 0";
-    assert_eq!(text(&format!("{search} {reached}")).0, 0);
+    let (status, output) = text(&format!("{search} {reached}"));
+    assert!(output.contains("required and reached: event-stepped-down-lost-quorum"), "{output}");
+    assert_eq!(status, 0);
     let (status, report) = report(&format!("{search} {reached} --require-mark event-repaired"));
     assert_eq!(status, INCONCLUSIVE);
     let gaps = json!({ "undelivered": [], "unreached": ["event-repaired"] });

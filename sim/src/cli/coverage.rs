@@ -37,11 +37,13 @@ fn parse_mark(name: &str) -> Result<&'static str, &'static str> {
     known.ok_or("unknown coverage point; `run --seeds 0 --json` lists them under `marks`")
 }
 
-/// The reasons why a check without a violation is not a pass.
+/// What a check without a violation had to cover. It is a pass only if nothing is missing.
 #[derive(Default)]
 pub(super) struct Gaps {
     undelivered: Vec<&'static str>,
     unreached: Vec<&'static str>,
+    /// The required coverage points that were reached.
+    reached: Vec<&'static str>,
 }
 
 impl Gaps {
@@ -51,7 +53,14 @@ impl Gaps {
         is_reached: impl Fn(&str) -> bool,
     ) -> Self {
         let marks = required.require_mark.iter().copied();
-        Self { undelivered, unreached: marks.filter(|mark| !is_reached(mark)).collect() }
+        let (reached, unreached) = marks.partition(|mark| is_reached(mark));
+        Self { undelivered, unreached, reached }
+    }
+
+    /// Returns a line that names the required coverage points that were reached, if there are any.
+    pub(super) fn reached_as_line(&self) -> Option<String> {
+        (!self.reached.is_empty())
+            .then(|| format!("required and reached: {}", self.reached.join(", ")))
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -70,8 +79,7 @@ impl Gaps {
         if self.is_empty() {
             return Ok(());
         }
-        let gaps =
-            [("sent but never delivered", &self.undelivered), ("never reached", &self.unreached)];
+        let gaps = [("never delivered", &self.undelivered), ("never reached", &self.unreached)];
         let gaps = gaps.iter().filter(|(_, names)| !names.is_empty());
         let gaps = Vec::from_iter(gaps.map(|(gap, names)| format!("{gap}: {}", names.join(", "))));
         Err(fail(INCONCLUSIVE, format!("INCONCLUSIVE {}; {remedy}", gaps.join("; "))))

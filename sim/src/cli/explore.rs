@@ -156,6 +156,7 @@ fn as_text(report: &Report, gaps: &Gaps, wall: f64) -> String {
         format!("per member       {locals:>12}   with {messages} messages and {outcomes} steps"),
     ];
     lines.extend(messages_as_lines(&report.messages));
+    lines.extend(gaps.reached_as_line());
     match &report.found {
         None if gaps.is_empty() => lines.push("every property held in every state".to_owned()),
         None => {}

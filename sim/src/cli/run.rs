@@ -149,7 +149,7 @@ impl Run {
         };
         let text = match self.json {
             true => format!("{}\n", as_json(&totals, &failures, &gaps, wall)),
-            false => as_table(&totals, &never, wall),
+            false => as_table(&totals, &never, &gaps, wall),
         };
         print(&text)?;
         for Failure { seed, violation, tape, shrunk } in &failures {
@@ -271,7 +271,7 @@ fn as_json(totals: &Totals, failures: &[Failure], gaps: &Gaps, wall: f64) -> Val
     })
 }
 
-fn as_table(totals: &Totals, missed: &[&str], wall: f64) -> String {
+fn as_table(totals: &Totals, missed: &[&str], gaps: &Gaps, wall: f64) -> String {
     let sum = &totals.sum;
     let mut lines = vec![
         format!("seeds            {:>12}   failed {}", totals.seeds, totals.failed.len()),
@@ -307,6 +307,7 @@ fn as_table(totals: &Totals, missed: &[&str], wall: f64) -> String {
         totals.marks.len() - effects(totals).count(),
         missed.join(", ")
     ));
+    lines.extend(gaps.reached_as_line());
     lines.push(format!("hashes           {:>12} distinct", totals.hashes));
     lines.push(format!("trace hash       {:016x}", sum.hash));
     lines.join("\n") + "\n"

@@ -102,11 +102,6 @@ pub(super) const fn is_response(message: &Message) -> bool {
     )
 }
 
-/// True for a pre-vote request.
-pub(super) const fn is_pre_vote(message: &Message) -> bool {
-    matches!(message, Message::Vote { pre: true, .. })
-}
-
 /// The part of a member's state that the checkers need.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) struct View {
@@ -148,17 +143,6 @@ pub(super) struct Outcome {
     /// The step issued a write.
     pub(super) wrote: bool,
     pub(super) violation: Option<Violation>,
-}
-
-/// What a member does with a pre-vote request, apart from repeating its own pre-vote request.
-#[derive(Copy, Clone, Debug)]
-pub(super) enum PreVoteResult {
-    /// It only sends this grant.
-    Granted(u32),
-    /// It only sends a rejection.
-    Rejected,
-    /// It does anything else, so the search must take the whole step.
-    Other,
 }
 
 /// The catalog.
@@ -278,6 +262,12 @@ impl Catalog {
         self.outcomes[outcome as usize].sends.push(sent);
     }
 
+    /// Makes a step end in another state, as a variant of the protocol would.
+    #[cfg(test)]
+    pub(super) fn end_in(&mut self, outcome: u32, next: u32) {
+        self.outcomes[outcome as usize].next = next;
+    }
+
     fn compute(&mut self, local: u32, code: u32) -> Outcome {
         let mut next = self.local(local).clone();
         let what = self.decode(code);
@@ -383,23 +373,6 @@ impl Outcome {
     /// True if the step has no visible effect other than its messages.
     pub(super) fn is_silent(&self) -> bool {
         self.violation.is_none() && self.commits.is_empty() && self.reads.is_empty()
-    }
-
-    /// Classifies this step, in which a member receives a pre-vote request.
-    pub(super) fn pre_vote_result(&self, catalog: &Catalog) -> PreVoteResult {
-        let is_request = |sent: &u32| catalog.message(*sent).kind == Kind::PreVote;
-        let mut others = self.sends.iter().copied().filter(|sent| !is_request(sent));
-        let (Some(reply), None) = (others.next(), others.next()) else {
-            return PreVoteResult::Other;
-        };
-        if !self.is_silent() || self.wrote || self.leads.is_some() {
-            return PreVoteResult::Other;
-        }
-        match catalog.message(reply).kind {
-            Kind::PreVoteGrant => PreVoteResult::Granted(reply),
-            Kind::PreVoteRejection => PreVoteResult::Rejected,
-            _ => PreVoteResult::Other,
-        }
     }
 
     fn broken(local: u32, violation: Violation) -> Self {

@@ -1,18 +1,17 @@
 //! Describes the path to a violation, step by step.
 
 use super::Found;
-use super::catalog::{
-    Catalog, LATE, PreVoteResult, Sent, code, is_pre_vote, is_response, kind, number, parts, with,
-    writes,
-};
+use super::catalog::{Catalog, Sent, code, is_response, kind, number, parts, with, writes};
 use super::cell::{position, show};
 use super::local::Writes;
 use super::membership_changes::MembershipRequest;
+use super::route::{Route, Step};
 use super::search::{MEMBER, Search};
 use crate::check::Violation;
 use holdfast_consensus::event::RoleKind;
 use holdfast_consensus::message::{Message, campaign_term};
 use holdfast_consensus::{Index, LogId};
+use std::collections::VecDeque;
 
 impl Search<'_> {
     /// A violation at the end of the path to state `id` and one more move.
@@ -51,29 +50,19 @@ impl Search<'_> {
                 continue;
             }
             let input = code(if kind == kind::REPEAT { kind::DELIVER } else { kind }, argument);
-            let immediate = self.has_changes && by & LATE != LATE;
-            self.describe_step(
-                &mut locals,
-                (member, with(input, writes(*by))),
-                immediate,
-                &mut lines,
-            );
+            let first = Step { member, input: with(input, writes(*by)) };
+            self.describe_step(&mut locals, first, *by, &mut lines);
         }
         lines
     }
 
-    /// Describes one member's step and the steps that follow from it immediately.
-    fn describe_step(
-        &self,
-        locals: &mut [u32],
-        first: (usize, u32),
-        immediate: bool,
-        lines: &mut Vec<String>,
-    ) {
-        let mut follow = vec![first];
-        while let Some((member, input)) = follow.pop() {
+    /// Describes the first step of the move `by`, and the steps that follow from it immediately.
+    fn describe_step(&self, locals: &mut [u32], first: Step, by: u32, lines: &mut Vec<String>) {
+        let mut follow = VecDeque::from([first]);
+        while let Some(step) = follow.pop_back() {
+            let Step { member, input } = step;
             if let (kind::DELIVER, sent) = parts(input)
-                && (member, input) != first
+                && step != first
             {
                 let what = describe_move(&self.catalog, kind::DELIVER, sent, member);
                 lines.push(format!("       {what}"));
@@ -81,20 +70,14 @@ impl Search<'_> {
             let Some(outcome) = self.catalog.known(locals[member], input) else {
                 return lines.push("       (this step was never taken)".to_owned());
             };
-            let mut pre_votes = Vec::new();
             for sent in &outcome.sends {
                 let Sent { to, message, .. } = self.catalog.message(*sent);
-                if self.has_changes && is_pre_vote(message) {
-                    pre_votes.push(*sent);
-                    continue;
-                }
-                let answered = immediate && is_response(message);
-                let how = if answered { "answers" } else { "sends" };
+                let how = match self.route(*sent, step, by, &mut follow) {
+                    Route::Immediate if is_response(message) => "answers",
+                    Route::InFlight => "sends",
+                    Route::Immediate | Route::Lost => continue,
+                };
                 lines.push(format!("       {how} n{} {}", to.0, describe_message(message)));
-                if answered {
-                    let input = with(code(kind::RESPONSE, *sent), Writes::Durable);
-                    follow.push((position(*to), input));
-                }
             }
             for (log, by) in &outcome.commits {
                 let through = self.catalog.log(*log);
@@ -104,22 +87,11 @@ impl Search<'_> {
             if let Some(violation) = &outcome.violation {
                 return lines.push(format!("       {violation}"));
             }
+            if step == first || outcome.next != locals[member] {
+                let state = describe_member(self.catalog.local(outcome.next));
+                lines.push(format!("       {state}"));
+            }
             locals[member] = outcome.next;
-            lines.push(format!("       {}", describe_member(self.catalog.local(outcome.next))));
-            let delivered =
-                if parts(first.1).0 == kind::ISOLATED_TIME_OUT { Vec::new() } else { pre_votes };
-            follow.extend(delivered.into_iter().rev().filter_map(|sent| {
-                let to = position(self.catalog.message(sent).to);
-                let ask = with(code(kind::DELIVER, sent), Writes::Durable);
-                match self.catalog.known(locals[to], ask)?.pre_vote_result(&self.catalog) {
-                    PreVoteResult::Granted(grant) => {
-                        lines.push(format!("       n{} would vote for it", to + 1));
-                        Some((member, with(code(kind::RESPONSE, grant), Writes::Durable)))
-                    }
-                    PreVoteResult::Rejected => None,
-                    PreVoteResult::Other => Some((to, ask)),
-                }
-            }));
         }
     }
 }

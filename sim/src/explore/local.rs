@@ -342,7 +342,13 @@ impl Local {
             Effect::Refused { ticket, .. } => output.reads.push((ticket, None)),
             Effect::Observe(event) => output.marks.extend(mark_of(&event)),
             Effect::Stop(reason) => return Err(Violation::new(NEVER_STOPS, reason.to_string())),
-            _ => {}
+            // `run` records commits. A search has no corruption, and no client that awaits a write.
+            Effect::Commit { .. }
+            | Effect::Repair { .. }
+            | Effect::Accepted { .. }
+            | Effect::Lost { .. } => {}
+            // The snapshot is already in flight, and may still arrive.
+            Effect::StopShip { .. } => {}
         }
         Ok(None)
     }

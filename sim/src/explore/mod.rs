@@ -14,7 +14,8 @@
 //!
 //! **Not modelled:** disk corruption. Batches are written atomically. Leader stickiness ends only
 //! with a member's own election timeout. Identical messages in flight count as one. A message that
-//! would have no effect is dropped, unless it is a delayed one.
+//! would have no effect is dropped, unless it is a delayed one. A member's clock advances only to
+//! its next timer, so a rule that waits for some other duration may never apply.
 //!
 //! **With membership changes** ([`Changes`]), a leader is also asked to add, promote, remove and
 //! replace members and to transfer leadership, and members take snapshots or stop applying. The
@@ -22,10 +23,8 @@
 //!
 //! - Responses arrive immediately. A delayed response counts as a loss.
 //! - A write is durable immediately, or the member crashes first.
-//! - A pre-candidate receives either all granted pre-votes or none. Rejections are discarded, and
-//!   so is the request that a competing pre-candidate repeats in response. A voter that only replies
-//!   keeps its old state, so a change that it makes in memory alone is lost. If it writes, commits,
-//!   leads or sends anything else, the search takes that step with all its messages.
+//! - A pre-vote reaches all voters immediately, or none of them. Its grants arrive before its
+//!   rejections.
 //! - Losing a message is free, so a state is skipped if it was already seen with a superset of its
 //!   messages.
 //!
@@ -55,6 +54,7 @@ mod local;
 mod member_rules;
 mod membership_changes;
 mod moves;
+mod route;
 mod scope;
 mod search;
 mod subsumption;
@@ -96,8 +96,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns the kinds of message that were sent but never delivered, except pre-vote rejections
-    /// and the messages that start an election beyond the bound on terms. The search is a pass only
+    /// Returns the kinds of message that the search had to deliver, but did not. It is a pass only
     /// if there are none.
     #[must_use]
     pub fn undelivered(&self) -> Vec<&'static str> {

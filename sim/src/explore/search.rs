@@ -1,21 +1,20 @@
 //! The breadth-first search: expands every step from every state, and keeps the new states.
 
-use super::catalog::{
-    Catalog, LATE, PreVoteResult, Sent, code, is_pre_vote, is_response, kind, number, parts, with,
-};
+use super::catalog::{Catalog, LATE, Sent, code, is_response, kind, number, parts, with};
 use super::cell::{Configuration, Set, position, set_of};
 use super::coverage::{Coverage, Covered};
 use super::history::{Histories, History};
 use super::initial_state::members;
 use super::local::Writes;
+use super::route::{Route, Step};
 use super::scope::{Bounds, Changes, Spent};
 use super::subsumption::Subsumption;
 use super::table::{DigestSet, digest};
 use super::{Found, Report};
 use crate::check::Verdict;
-use crate::traffic::Kind;
 use holdfast_consensus::Index;
 use holdfast_consensus::message::{Message, campaign_term};
+use std::collections::VecDeque;
 
 /// The bit position of the member in the argument of a move that concerns no message.
 pub(super) const MEMBER: u32 = 20;
@@ -70,10 +69,8 @@ pub(super) struct Search<'a> {
     /// States of the next depth: length, number, words.
     pub(super) next: Vec<u32>,
     scratch: Vec<u32>,
-    /// The inputs that immediately follow a move: member and code.
-    follow: Vec<(usize, u32)>,
-    /// Pre-vote requests that get an immediate response.
-    pre_votes: Vec<u32>,
+    /// A reusable buffer for the steps of a move. Empty between moves.
+    follow: VecDeque<Step>,
     coverage: Coverage,
     steps: u64,
     cut: u64,
@@ -107,8 +104,7 @@ impl<'a> Search<'a> {
             parents: Vec::new(),
             next: Vec::new(),
             scratch: Vec::new(),
-            follow: Vec::new(),
-            pre_votes: Vec::new(),
+            follow: VecDeque::new(),
             coverage: Coverage::default(),
             steps: 0,
             cut: 0,
@@ -275,7 +271,6 @@ impl<'a> Search<'a> {
     ) -> Result<(), Box<Found>> {
         let Act { member, input, by, used } = act;
         let head = self.head();
-        let immediate = self.has_changes && by & LATE != LATE;
         self.scratch.clear();
         self.scratch.extend_from_slice(state);
         if let Some(at) = used {
@@ -284,11 +279,12 @@ impl<'a> Search<'a> {
         if let (kind::READ, ticket) = parts(input) {
             self.scratch[self.nodes] = self.histories.on_read(state[self.nodes], ticket);
         }
-        let mut acted = spent.acted;
-        self.follow.push((member, input));
-        while let Some((member, input)) = self.follow.pop() {
-            acted |= 1 << member;
-            let outcome = self.take_step(member, input);
+        let mut acted = spent.acted | 1 << member;
+        let mut follow = std::mem::take(&mut self.follow);
+        follow.push_back(Step { member, input });
+        while let Some(step) = follow.pop_back() {
+            let member = step.member;
+            let outcome = self.take_step(step);
             let outcome = self.catalog.outcome(outcome);
             if let Some(violation) = &outcome.violation {
                 let violation = violation.clone();
@@ -297,25 +293,24 @@ impl<'a> Search<'a> {
             if outcome.term.0 > self.terms {
                 self.cut += 1;
                 self.coverage.exceed_terms();
-                self.follow.clear();
                 return Ok(());
+            }
+            // All voters receive a pre-vote, so those that only reply stay symmetric.
+            let only_replies = self.receives_pre_vote(step) && outcome.next == self.scratch[member];
+            if !only_replies {
+                acted |= 1 << member;
             }
             self.scratch[member] = outcome.next;
             for sent in &outcome.sends {
                 let message = self.catalog.message(*sent);
                 let to = position(message.to);
-                if immediate && is_response(&message.message) {
-                    self.follow.push((to, with(code(kind::RESPONSE, *sent), Writes::Durable)));
-                    continue;
-                }
-                if self.has_changes && is_pre_vote(&message.message) {
-                    match parts(by).0 {
-                        kind::ISOLATED_TIME_OUT => {
-                            self.coverage.record(Covered::Discarded(Kind::PreVote))
-                        }
-                        _ => self.pre_votes.push(*sent),
+                match self.route(*sent, step, by, &mut follow) {
+                    Route::Immediate => continue,
+                    Route::Lost => {
+                        self.coverage.record(Covered::Discarded(message.kind));
+                        continue;
                     }
-                    continue;
+                    Route::InFlight => acted |= 1 << member,
                 }
                 if let Message::TimeoutNow { term, last, .. } = message.message {
                     // Choosing a transfer target breaks the symmetry.
@@ -334,8 +329,8 @@ impl<'a> Search<'a> {
                 Ok(history) => self.scratch[self.nodes] = history,
                 Err(violation) => return Err(self.found(violation, id, by)),
             }
-            self.deliver_pre_votes();
         }
+        self.follow = follow;
         if parts(by).0 == kind::REPEAT {
             add(&mut self.scratch, head, parts(by).1 << 1 | DELAYED);
         }
@@ -349,7 +344,8 @@ impl<'a> Search<'a> {
 
     /// Returns the outcome of a member's step from the state in `scratch`, and records its messages
     /// and coverage points.
-    fn take_step(&mut self, member: usize, input: u32) -> u32 {
+    fn take_step(&mut self, step: Step) -> u32 {
+        let Step { member, input } = step;
         if let (kind::DELIVER | kind::RESPONSE, sent) = parts(input) {
             self.coverage.record(Covered::Delivered(self.catalog.message(sent).kind));
         }
@@ -360,35 +356,6 @@ impl<'a> Search<'a> {
             self.coverage.record(Covered::Sent(self.catalog.message(*sent).kind));
         }
         id
-    }
-
-    /// Delivers pre-vote requests. If the receiver only replies, it keeps its state and a grant is
-    /// queued. A rejection or a repeated request is discarded. If the receiver does anything else,
-    /// the request is queued as an ordinary step.
-    fn deliver_pre_votes(&mut self) {
-        while let Some(sent) = self.pre_votes.pop() {
-            let voter = position(self.catalog.message(sent).to);
-            let ask = with(code(kind::DELIVER, sent), Writes::Durable);
-            let outcome = self.catalog.step(self.scratch[voter], ask);
-            let grant = match self.catalog.outcome(outcome).pre_vote_result(&self.catalog) {
-                PreVoteResult::Granted(grant) => Some(grant),
-                PreVoteResult::Rejected => None,
-                PreVoteResult::Other => {
-                    self.follow.push((voter, ask));
-                    continue;
-                }
-            };
-            self.take_step(voter, ask);
-            for sent in &self.catalog.outcome(outcome).sends {
-                let message = self.catalog.message(*sent);
-                if grant == Some(*sent) {
-                    let input = with(code(kind::RESPONSE, *sent), Writes::Durable);
-                    self.follow.push((position(message.to), input));
-                } else {
-                    self.coverage.record(Covered::Discarded(message.kind));
-                }
-            }
-        }
     }
 
     /// Drops the messages that would have no effect. Also expands each way of delaying some of

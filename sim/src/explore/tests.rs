@@ -99,20 +99,50 @@ fn lagging_member_gets_its_configuration_from_a_snapshot() {
     assert_eq!(members[2].core.last(), members[0].core.last());
 }
 
-/// Searches two steps deep in a variant in which n3 sends one more message when it rejects the
-/// pre-vote of n2. The leader is n1.
-fn search_with_extra_reply(to: MemberId, message: Message) -> Report {
-    let bounds = Bounds { lapses: 1, entries: 0, crashes: 0, flight: 12, ..Bounds::default() };
-    let changes = Changes { voters: 3, ..Changes::default() };
-    let mut search = Search::new(&bounds, &changes, &|_| Ok(()));
+/// Starts a search in which n1 is the leader. Also returns the step in which n3 rejects the pre-vote
+/// of n2, which a test can alter.
+fn search_with_rejection<'a>(bounds: &'a Bounds, changes: &'a Changes) -> (Search<'a>, u32) {
+    let mut search = Search::new(bounds, changes, &|_| Ok(()));
     let catalog = &mut search.catalog;
     let timeout = catalog.step(1, with(code(kind::TIME_OUT, 0), Writes::Durable));
-    for request in catalog.outcome(timeout).sends.clone() {
-        if catalog.message(request).to == MemberId(3) {
-            let reply = catalog.step(2, with(code(kind::DELIVER, request), Writes::Durable));
-            catalog.also_send(reply, to, message.clone());
-        }
+    let requests = &catalog.outcome(timeout).sends;
+    let request = requests.iter().find(|sent| catalog.message(**sent).to == MemberId(3));
+    let request = *request.expect("n2 asks every voter");
+    let rejection = catalog.step(2, with(code(kind::DELIVER, request), Writes::Durable));
+    (search, rejection)
+}
+
+fn one_timeout() -> (Bounds, Changes) {
+    let bounds = Bounds { lapses: 1, entries: 0, crashes: 0, flight: 12, ..Bounds::default() };
+    (bounds, Changes { voters: 3, ..Changes::default() })
+}
+
+#[test]
+fn change_in_memory_on_a_pre_vote_is_kept() {
+    let (bounds, changes) = one_timeout();
+    let (mut search, rejection) = search_with_rejection(&bounds, &changes);
+    // No move within these bounds leads to this state of n3.
+    let stall = search.catalog.step(2, with(code(kind::STALL, 0), Writes::Durable));
+    let changed = search.catalog.outcome(stall).next;
+    assert_ne!(changed, 2);
+    search.catalog.end_in(rejection, changed);
+    let frontier = std::mem::take(&mut search.next);
+    search.expand_all(&frontier).expect("every property holds");
+    // Each state has its length and its number, followed by its members.
+    let mut states = search.next.as_slice();
+    let mut states_of_n3 = Vec::new();
+    while let [len, _, rest @ ..] = states {
+        states_of_n3.push(rest[2]);
+        states = &rest[*len as usize..];
     }
+    assert!(states_of_n3.contains(&changed), "{changed} is not in {states_of_n3:?}");
+}
+
+/// Searches two steps deep in a variant in which n3 sends one more message with its rejection.
+fn search_with_extra_reply(to: MemberId, message: Message) -> Report {
+    let (bounds, changes) = one_timeout();
+    let (mut search, rejection) = search_with_rejection(&bounds, &changes);
+    search.catalog.also_send(rejection, to, message);
     let result = (0..2).try_for_each(|_| {
         let frontier = std::mem::take(&mut search.next);
         search.expand_all(&frontier)
