@@ -87,8 +87,8 @@ impl Search<'_> {
             if let Some(violation) = &outcome.violation {
                 return lines.push(format!("       {violation}"));
             }
-            if step == first || outcome.next != locals[member] {
-                let state = describe_member(self.catalog.local(outcome.next));
+            let state = describe_member(self.catalog.local(outcome.next));
+            if step == first || state != describe_member(self.catalog.local(locals[member])) {
                 lines.push(format!("       {state}"));
             }
             locals[member] = outcome.next;

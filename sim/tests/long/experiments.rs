@@ -188,6 +188,17 @@ fn wide_area_elections_are_close_to_those_of_the_dissertation() {
     }
 }
 
+/// The book compares these cases with the relay, a variant of the protocol.
+#[test]
+fn every_constrained_election_lasts_until_the_links_heal() {
+    let text = include_str!("../../experiments/constrained.toml");
+    let report = report(&text.replace("trials = 10", "trials = 1"), &[]);
+    let unavailable = medians(&report, "unavailable_ms");
+    let (control, constrained) = unavailable.split_last().expect("several cases");
+    assert_eq!(constrained.len(), 5, "{report}");
+    assert!(constrained.iter().all(|ms| *ms >= 3000.0) && *control < 500.0, "{report}");
+}
+
 #[test]
 fn only_the_constrained_election_waits_for_the_links_to_heal() {
     let text = include_str!("../../experiments/partial-partitions.toml");

@@ -5,9 +5,10 @@ use crate::common::tape::{TAPED, replayed, two_are_never_down};
 use holdfast_sim::campaign::{Source, Watch, run_source};
 use holdfast_sim::check::{Verdict, Violation};
 use holdfast_sim::choices::Stream;
+use holdfast_sim::faults::Fault;
 use holdfast_sim::profile::Profile;
 use holdfast_sim::shrink::{NotFailing, Shrunk, Task, shrink};
-use holdfast_sim::tape::Tape;
+use holdfast_sim::tape::{Decision, Tape};
 use holdfast_sim::world::World;
 use std::path::PathBuf;
 
@@ -24,6 +25,26 @@ fn recorded_tape_replays_exactly() {
         assert_eq!(again.summary.hash, run.summary.hash, "seed {seed}");
         assert_eq!(again.tape.render(), text, "seed {seed}");
     }
+}
+
+#[test]
+fn partial_partitions_replay_exactly_and_only_from_their_own_stream() {
+    let mut runs = (0..100).map(|seed| run_source(&Source::Seed(seed, Profile::Default), TAPED));
+    let replays = |d: &Decision| d.place.stream == Stream::Partition && d.name == "replay";
+    let run = runs.find(|run| {
+        run.summary.faults.of(Fault::LastingStar) > 0 && run.tape.decisions.iter().any(replays)
+    });
+    let run = run.expect("one seed in a hundred replays messages in a star");
+    let mut tape = Tape::parse(&run.tape.render()).expect("a tape");
+    let again = replayed(&tape, None);
+    assert_eq!(again.violation, None);
+    assert_eq!(again.summary.hash, run.summary.hash);
+
+    // An earlier release recorded no such decisions.
+    tape.decisions.retain(|d| d.place.stream != Stream::Partition);
+    let without = replayed(&tape, None);
+    assert_eq!(without.violation, None);
+    assert_eq!(without.summary.faults.of(Fault::LastingStar), 0);
 }
 
 #[test]
