@@ -36,13 +36,13 @@ fn partial_partitions_replay_exactly_and_only_from_their_own_stream() {
     });
     let run = run.expect("one seed in a hundred replays messages in a star");
     let mut tape = Tape::parse(&run.tape.render()).expect("a tape");
-    let again = replayed(&tape, None);
+    let again = run_source(&Source::Tape(tape.clone()), Watch::default());
     assert_eq!(again.violation, None);
     assert_eq!(again.summary.hash, run.summary.hash);
 
     // An earlier release recorded no such decisions.
     tape.decisions.retain(|d| d.place.stream != Stream::Partition);
-    let without = replayed(&tape, None);
+    let without = run_source(&Source::Tape(tape), Watch::default());
     assert_eq!(without.violation, None);
     assert_eq!(without.summary.faults.of(Fault::LastingStar), 0);
 }
