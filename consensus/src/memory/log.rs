@@ -371,7 +371,6 @@ impl LogStore for MemoryLog {
         let mut state = locked(&self.disk.state);
         self.check(&state)?;
         state.spare = true;
-        state.spare_in_flight = false;
         Ok(())
     }
 
@@ -476,12 +475,21 @@ pub struct MemorySpare {
 
 impl SpareWork for MemorySpare {
     fn step(&mut self) -> Result<bool, LogFault> {
-        let mut state = locked(&self.state);
+        let state = locked(&self.state);
         if state.full && state.generation == self.generation {
-            state.spare_in_flight = false;
             return Err(LogFault::Full { detail: "a spare segment in memory".into() });
         }
         self.left = self.left.saturating_sub(1);
         Ok(self.left == 0)
+    }
+}
+
+/// The replica drops a spare that it does not want yet, and expects another one later.
+impl Drop for MemorySpare {
+    fn drop(&mut self) {
+        let mut state = locked(&self.state);
+        if state.generation == self.generation {
+            state.spare_in_flight = false;
+        }
     }
 }
