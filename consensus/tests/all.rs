@@ -6,6 +6,7 @@ mod comparison_cases;
 mod confirm_cases;
 mod corruption_cases;
 mod costs;
+mod driver;
 mod memory_conforms;
 mod own_machine;
 mod paper;
