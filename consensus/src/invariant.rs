@@ -230,3 +230,114 @@ pub fn delta(before: &Before, core: &Core) -> Vec<Violation> {
     });
     check.0
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::CoreConfig;
+    use crate::{Body, CorruptEntry, Entries, Entry, MemberId, Membership, Recovered, Seq, Term};
+
+    /// A follower of term 2 with the entries 1.1, 1.2 and 2.3, after a change of its stored state.
+    fn follower(change: impl FnOnce(&mut Recovered)) -> Core {
+        let mut stored = Recovered {
+            hard: HardState { term: Term(2), voted_for: Some(MemberId(2)) },
+            first: Index(1),
+            last: LogId::new(2, 3),
+            terms: vec![LogId::new(1, 1), LogId::new(2, 3)],
+            memberships: vec![(Index(1), Membership::default())],
+            commit: Index(1),
+            ..Recovered::default()
+        };
+        change(&mut stored);
+        Core::new(CoreConfig::new(MemberId(1)), 0, stored, 10)
+    }
+
+    fn broken(damage: impl FnOnce(&mut Core)) -> Core {
+        let mut core = follower(|_| ());
+        damage(&mut core);
+        core
+    }
+
+    fn fourth(term: u64) -> Entries {
+        Entries::new(vec![Entry { id: LogId::new(term, 4), time: 0, body: Body::Blank }]).unwrap()
+    }
+
+    fn write_fourth(core: &mut Core) {
+        core.shared.disk.stage_append(fourth(2));
+        core.shared.disk.flush(0);
+    }
+
+    fn corrupt(indexes: [u64; 2]) -> Core {
+        let unknown = indexes.map(|index| CorruptEntry { index: Index(index), known: None });
+        broken(|core| core.shared.log.set_corrupt_entries(unknown.into(), Index(9)))
+    }
+
+    fn rules(violations: &[Violation]) -> String {
+        Vec::from_iter(violations.iter().map(|it| it.rule)).join(" ")
+    }
+
+    #[test]
+    fn each_broken_state_violates_its_rule() {
+        let durable_term = |core: &mut Core| {
+            core.shared.disk.stage_hard(HardState { term: Term(3), voted_for: None });
+            core.shared.disk.flush(0);
+            core.shared.disk.completed(Seq(1), 0);
+        };
+        let fenced_writer = |core: &mut Core| {
+            core.shared.fenced = true;
+            write_fourth(core);
+        };
+        let configured_at =
+            |at| follower(|it| it.memberships.push((Index(at), Membership::default())));
+        for (core, expected) in [
+            (follower(|_| ()), ""),
+            (follower(|it| it.base.term = Term(3)), "base-before-last terms-cover-the-log"),
+            (follower(|it| it.terms.insert(1, LogId::new(1, 2))), "terms-sorted"),
+            (follower(|it| it.terms[1].index = Index(1)), "terms-sorted"),
+            (follower(|it| _ = it.terms.remove(0)), "terms-cover-the-log"),
+            (follower(|it| it.terms.clear()), "terms-cover-the-log end-of-log-known"),
+            (follower(|it| _ = it.terms.pop()), "terms-end-at-last"),
+            (configured_at(1), "configurations-sorted"),
+            (configured_at(3), ""),
+            (configured_at(4), "configurations-sorted"),
+            (corrupt([2, 2]), "holes-within-log"),
+            (corrupt([2, 4]), "holes-within-log"),
+            (corrupt([2, 3]), "end-of-log-known"),
+            (broken(|core| core.shared.log.truncate(Index(3))), "durable-in-log"),
+            (broken(|core| core.shared.log.compact(Index(3))), "commit-in-log"),
+            (broken(|core| core.shared.log.append(&fourth(3))), "log-within-term"),
+            (
+                broken(|core| core.shared.disk.stage_truncate(LogId::new(1, 2))),
+                "undurable-entries-cached",
+            ),
+            (broken(durable_term), "durable-term"),
+            (broken(write_fourth), "writes-within-log"),
+            (broken(fenced_writer), "held-takes-no-part"),
+            (broken(|core| core.shared.leader = Some(MemberId(1))), "leader-knows-itself"),
+            (broken(Core::become_leader), "candidate-voted-for-itself"),
+        ] {
+            assert_eq!(rules(&basic(&core)), expected);
+        }
+    }
+
+    #[test]
+    fn each_step_backwards_violates_its_rule() {
+        for (before, expected) in [
+            (follower(|it| it.hard.voted_for = None), ""),
+            (follower(|it| it.hard.voted_for = Some(MemberId(3))), "one-vote-a-term"),
+            (follower(|it| it.hard.term = Term(3)), "term-never-falls"),
+            (follower(|it| it.commit = Index(2)), "commit-never-falls"),
+            (follower(|it| it.terms[0].term = Term(0)), "committed-entry-stays"),
+            (broken(|core| core.shared.log.compact(Index(2))), "base-never-falls"),
+            (broken(write_fourth), "sequence-never-falls"),
+            (broken(|core| core.shared.now += 1), "time-never-falls"),
+        ] {
+            assert_eq!(rules(&delta(&Before::of(&before), &follower(|_| ()))), expected);
+        }
+        let leader = broken(Core::become_leader);
+        let mut truncated = leader.clone();
+        truncated.shared.log.truncate(Index(4));
+        let violations = delta(&Before::of(&leader), &truncated);
+        assert_eq!(violations[0].to_string(), "leader-append-only: t2.i4 to t2.i3");
+    }
+}

@@ -14,6 +14,10 @@ mod corruption;
 mod durability;
 #[path = "scenario/paper_election.rs"]
 mod election;
+#[path = "scenario/paper_handover.rs"]
+mod handover;
+#[path = "scenario/paper_inspection.rs"]
+mod inspection;
 #[path = "scenario/paper_leader.rs"]
 mod leader;
 #[path = "scenario/paper_lease.rs"]

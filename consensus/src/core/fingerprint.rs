@@ -154,3 +154,22 @@ impl Core {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hash(value: impl Hash) -> u64 {
+        let mut hasher = Fnv(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d);
+        value.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    #[test]
+    fn the_hash_is_fnv_1a_of_little_endian_bytes() {
+        assert_eq!(hash(b'a'), 0x7891_2b70_4e4a_8964, "the low half of the published test vector");
+        assert_eq!(hash(1_u32), hash((1_u8, 0_u8, 0_u8, 0_u8)));
+        assert_eq!([hash(1_u64), hash(1_usize), hash(1_isize)], [hash((1_u32, 0_u32)); 3]);
+        assert_eq!(hash(1_u128), hash((1_u64, 0_u64)));
+    }
+}

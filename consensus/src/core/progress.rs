@@ -613,3 +613,42 @@ fn back_off(conflict: &Conflict, shared: &Shared) -> Index {
             .map_or(conflict.first_of_term, Index::next),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_broken_invariant_is_a_violation() {
+        let replicate = ProgressState::Replicate;
+        // The log ends at 5, and one append of 10 bytes is in flight.
+        for (matched, next, inflight_bytes, state, is_valid) in [
+            (5, 6, 10, replicate, true),
+            (5, 5, 10, replicate, false),
+            (5, 7, 10, replicate, false),
+            (5, 6, 11, replicate, false),
+            (5, 6, 10, ProgressState::Probe { sent: true }, false),
+        ] {
+            let mut peer = Progress { inflight_bytes, state, ..Progress::new(Index(next), 0) };
+            peer.matched = LogId::new(1, matched);
+            peer.inflight.push_back((Index(5), 10));
+            assert_eq!(peer.violation(LogId::new(1, 5)).is_none(), is_valid, "{peer:?}");
+        }
+    }
+
+    #[test]
+    fn a_large_append_may_be_overdue_for_longer() {
+        for (weight, missed_appends, overdue, expected) in [
+            (1023, 7, 0, false),
+            (1023, 7, 1, true),
+            (2048, 0, 9, false),
+            (2048, 0, 10, true),
+            (1 << 20, 0, 135, false),
+            (1 << 20, 0, 136, true),
+        ] {
+            let mut peer = Progress { missed_appends, overdue, ..Progress::new(Index(1), 0) };
+            peer.inflight.push_back((Index(1), weight));
+            assert_eq!(peer.misses_entries(), expected, "{peer:?}");
+        }
+    }
+}

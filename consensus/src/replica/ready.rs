@@ -321,4 +321,19 @@ mod tests {
         ready.check(60_000_001 + MAX_LAG, report(91), Index(80));
         assert!(!ready.caught_up);
     }
+
+    #[test]
+    fn without_a_leader_only_an_earlier_goal_makes_a_replica_ready() {
+        for (has_goal, applied, expected) in
+            [(true, 20, true), (true, 19, false), (false, 20, false)]
+        {
+            let mut ready = started();
+            ready.check(0, report(20).filter(|_| has_goal), Index(12));
+            ready.check(1, None, Index(applied));
+            assert_eq!(ready.caught_up, expected, "{has_goal} {applied}");
+        }
+        let mut ready = caught_up();
+        ready.check(1, None, Index(0));
+        assert!(ready.caught_up, "lag cannot be measured");
+    }
 }

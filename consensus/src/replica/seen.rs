@@ -107,4 +107,23 @@ mod tests {
         let kept = [1, 2, 3, 4].map(|ticket| seen.outcome(peer, Ticket(ticket)).is_some());
         assert_eq!(kept, [false, false, true, true]);
     }
+
+    #[test]
+    fn a_late_ticket_is_new_until_too_many_have_overtaken_it() {
+        for (later, is_new) in [(4096, true), (4097, false)] {
+            let mut seen = SeenCalls::default();
+            assert!((2..2 + later).all(|ticket| seen.insert(MemberId(1), Ticket(ticket))));
+            assert_eq!(seen.insert(MemberId(1), Ticket(1)), is_new);
+        }
+    }
+
+    #[test]
+    fn an_outcome_is_kept_up_to_the_limit_and_counts_once() {
+        for (len, is_kept) in [((1 << 20) - 256, true), ((1 << 20) - 255, false)] {
+            let outcome = Outcome::Committed { at: LogId::new(1, 1), result: vec![0; len].into() };
+            let mut seen = SeenCalls::default();
+            (0..2).for_each(|_| seen.keep_outcome(MemberId(1), Ticket(1), outcome.clone()));
+            assert_eq!(seen.outcome(MemberId(1), Ticket(1)).is_some(), is_kept);
+        }
+    }
 }

@@ -104,3 +104,64 @@ impl Window {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CHUNK: u64 = SNAPSHOT_CHUNK_MAX as u64;
+
+    /// Sends all chunks that the window allows, and returns their number.
+    fn fill(window: &mut Window) -> usize {
+        let next = || window.next().map(|offset| assert!(window.send(offset..offset + CHUNK)));
+        std::iter::from_fn(next).count()
+    }
+
+    /// A transfer of this many chunks, whose first one has arrived after `took`.
+    fn flowing(chunks: u64, took: Micros) -> Window {
+        let mut window = Window::new(chunks * CHUNK, 0);
+        assert_eq!((window.has_started(), fill(&mut window)), (false, 0));
+        window.acknowledge(0, 0);
+        assert_eq!((window.has_started(), fill(&mut window)), (true, 1));
+        window.acknowledge(CHUNK, took);
+        window
+    }
+
+    #[test]
+    fn an_eighth_of_the_snapshot_is_in_flight_up_to_the_limit_and_less_after_a_loss() {
+        for (chunks, in_flight, after_loss) in [(1, 0, 0), (7, 1, 1), (8, 2, 1), (400, 33, 18)] {
+            let mut window = flowing(chunks, 0);
+            assert_eq!(fill(&mut window), in_flight);
+            window.acknowledge(CHUNK, 0);
+            window.rewind_if_due(PATIENCE_MIN);
+            assert!(!window.send(2 * CHUNK..3 * CHUNK), "a chunk that was read before the loss");
+            assert_eq!(fill(&mut window), after_loss);
+        }
+    }
+
+    #[test]
+    fn a_repeated_offset_counts_as_a_loss_after_twice_the_usual_interval() {
+        // Only the loss of a single chunk raises the interval.
+        for (chunks, took_ms, patience_ms) in
+            [(7, 0, [200, 400, 800]), (7, 1500, [3000, 6000, 8000]), (400, 150, [300, 300, 300])]
+        {
+            let mut now = took_ms * 1000;
+            let mut window = flowing(chunks, now);
+            for patience in patience_ms {
+                fill(&mut window);
+                assert_eq!(window.acknowledge(CHUNK, now), Some(now + patience * 1000));
+                now += patience * 1000;
+                assert!(!window.rewind_if_due(now - 1) && window.rewind_if_due(now));
+            }
+        }
+    }
+
+    #[test]
+    fn progress_ends_the_suspicion_and_the_interval_decays_by_an_eighth() {
+        let mut window = flowing(400, 800_000);
+        fill(&mut window);
+        assert_eq!(window.acknowledge(CHUNK, 800_000), Some(2_400_000));
+        assert_eq!(window.acknowledge(2 * CHUNK, 900_000), None);
+        assert_eq!(window.acknowledge(2 * CHUNK, 900_000), Some(2_300_000));
+    }
+}

@@ -97,4 +97,28 @@ mod tests {
         assert_eq!(since(pending, "n3", 7_000_001), 7_000_001);
         assert_eq!(since(pending, "n2", 7_000_001), 10);
     }
+
+    #[test]
+    fn a_departure_keeps_its_turn_while_it_is_repeated_and_has_not_started() {
+        let leave = |name: &str, lost| MembershipRequest::Leave { name: name.to_owned(), lost };
+        // The first request is for n2 at time 10.
+        for (is_lost, has_started, second, now, gets_turn) in [
+            (false, false, "n3", 5_000_009, false),
+            (false, false, "n3", 5_000_010, true),
+            (false, false, "n2", 10, true),
+            (false, true, "n3", 10, true),
+            (true, false, "n3", 10, true),
+        ] {
+            let mut pending = PendingRequests::default();
+            let mut progress = Progress::default();
+            assert!(pending.take_turn(&leave("n2", is_lost), &mut progress, 10));
+            if has_started {
+                progress.started(None);
+                pending.save(&leave("n2", is_lost), progress, 10);
+            }
+            assert_eq!(progress.has_changed(), has_started);
+            let turn = pending.take_turn(&leave(second, false), &mut Progress::default(), now);
+            assert_eq!(turn, gets_turn, "{is_lost} {has_started} {second} {now}");
+        }
+    }
 }
