@@ -1,16 +1,27 @@
 //! An application for the tests, and the conformance suite.
 
+#[cfg(unix)]
+mod backups;
 mod compatibility;
 mod deadlines;
 mod defaults;
 mod evolution;
+mod examiner;
 mod faults;
+mod gate;
+mod items;
 mod large;
+#[cfg(unix)]
+mod preflight;
 mod round_trip;
+#[cfg(unix)]
+mod rows;
+#[cfg(unix)]
+mod store;
 mod versions;
+mod view;
 
-use crate::application::App;
-use crate::{Durable, Restore, decode_reply, encode, registry};
+use crate::{Durable, decode_reply, encode, registry};
 use bytes::Bytes;
 use holdfast_consensus::conformance::{self, MachineFactory};
 use holdfast_consensus::fault::StoreFault;
@@ -64,7 +75,7 @@ fn lines(machine: &Machine) -> Vec<String> {
 }
 
 /// Applies commands as the next entries, and returns their results.
-fn apply<A: App>(machine: &mut Machine<A>, commands: &[Bytes]) -> Result<Vec<Bytes>, StoreFault> {
+fn apply(machine: &mut impl StateMachine, commands: &[Bytes]) -> Result<Vec<Bytes>, StoreFault> {
     let entries =
         commands.iter().zip(machine.applied().last.index.0 + 1..).map(|(bytes, index)| Entry {
             id: LogId::new(1, index),
@@ -77,7 +88,7 @@ fn apply<A: App>(machine: &mut Machine<A>, commands: &[Bytes]) -> Result<Vec<Byt
 }
 
 /// Copies a snapshot of `from` into a restore of `to`.
-fn transfer<A: App, B: App>(from: &mut Machine<A>, to: &mut Machine<B>) -> Restore {
+fn transfer<M: StateMachine>(from: &mut impl StateMachine, to: &mut M) -> M::Restore {
     let (meta, mut image) = from.pin().unwrap();
     let mut restore = to.restore(&meta).unwrap();
     while let Some(chunk) = image.next_chunk().unwrap() {
@@ -147,7 +158,7 @@ fn hash_map_order_does_not_affect_the_digest() {
     let [mut a, mut b, mut c] =
         [(); 3].map(|()| Machine::<Unordered>::open(MemDisk::new()).unwrap());
     let commands: Vec<_> = (0..64).map(|key| encode::<Unordered>(&key, 0).unwrap()).collect();
-    apply::<Unordered>(&mut a, &commands).unwrap();
+    apply(&mut a, &commands).unwrap();
     apply(&mut b, &commands).unwrap();
     let restore = transfer(&mut a, &mut c);
     c.adopt(restore).unwrap();
