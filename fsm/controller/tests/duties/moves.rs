@@ -263,3 +263,41 @@ fn a_lost_volume_is_drained_while_partitions_need_a_repair() {
     host.run_with(&mut Moves::default(), 10 * SECOND, |_, _| Some(plan_with_a_finding()));
     assert_eq!((host.spread(), moving(&host)), ([2, 2, 0], Vec::new()));
 }
+
+#[test]
+fn a_move_to_a_leaving_node_is_aborted_and_one_from_a_lost_volume_needs_a_live_target() {
+    // The drained node, its lost volumes, the nodes that are down, and the spread and the moves afterwards.
+    let cases: [(_, &[u128], &[u64], _, _); 5] = [
+        (2, &[], &[], [0, 0, 1], 0),
+        (2, &[2], &[2], [0, 0, 1], 0),
+        (3, &[], &[3], [0, 0, 1], 1),
+        (3, &[3], &[3], [0, 1, 0], 0),
+        (3, &[3], &[2, 3], [0, 0, 1], 1),
+    ];
+    for (drained, lost, down, spread, moves) in cases {
+        let mut host = Host::new();
+        host.place("t", 1, 3, Some(2));
+        drain(&mut host, drained, lost);
+        down.iter().for_each(|n| host.set_peer(*n, false, None));
+        host.run_moves(&mut Moves::default(), 10 * SECOND);
+        assert_eq!((host.spread(), moving(&host).len()), (spread, moves), "{drained} {down:?}");
+    }
+}
+
+#[test]
+fn only_the_moves_off_a_lost_volume_start_without_a_census() {
+    for (lost, is_up, expected) in
+        [(&[][..], true, (1, 1)), (&[], false, (0, 0)), (&[3], false, (0, 1))]
+    {
+        let mut host = Host::new();
+        host.place("t", 1, 3, None);
+        drain(&mut host, 3, lost);
+        host.set_peer(3, is_up, Some(0));
+        let mut censuses = 0;
+        host.run_with(&mut Moves::default(), 3 * SECOND, |_, _| {
+            censuses += 1;
+            Some(Plan::default())
+        });
+        assert_eq!((censuses, moving(&host).len()), expected, "{lost:?} {is_up}");
+    }
+}

@@ -1,12 +1,13 @@
 //! The next step for every combination of the members' states.
 
 use crate::host::voters;
+use crate::member_goals::{goal, with_learner};
 use holdfast_consensus::MemberId;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
 use holdfast_controller::next_step::{
-    Condition, Facts, NextStep, next_step, next_steps, partition_steps,
+    Condition, Facts, GroupWithoutQuorum, NextStep, next_step, next_steps, partition_steps,
 };
-use holdfast_controller::records::Revival;
+use holdfast_controller::records::{Revival, Verb};
 use holdfast_controller::repair::Plan;
 
 #[derive(Copy, Clone, Debug, PartialEq)]
@@ -147,4 +148,96 @@ fn a_member_with_an_older_release_is_neither_started_nor_given_up() {
         let facts = Facts { with_older_release: names.iter().cloned().collect(), ..facts(&states) };
         assert_eq!(next_steps(&facts), [NextStep::Upgrade(names)]);
     }
+}
+
+fn learner(facts: &mut Facts, condition: Condition) {
+    facts.membership = with_learner();
+    facts.conditions.insert(MemberId(4), condition);
+}
+
+fn stranded(facts: &mut Facts, node: &str) {
+    facts.alarms.push(Alarm { kind: AlarmKind::Stranded, node: node.into(), text: String::new() });
+}
+
+fn spare(facts: &mut Facts) {
+    facts.waiting.insert(MemberId(4), "n4".into());
+}
+
+fn silent(facts: &mut Facts) {
+    facts.plan.silent.insert("n4".into(), "why".into());
+}
+
+fn group(facts: &mut Facts) {
+    let group = GroupWithoutQuorum { group: 1, has_streams: true, absent: Vec::new() };
+    facts.groups_without_quorum.push(group);
+}
+
+#[test]
+fn each_combination_of_facts_has_its_steps() {
+    type Fact = fn(&mut Facts);
+    let stopped: Fact = |it| _ = it.conditions.remove(&MemberId(3));
+    let wiped: Fact = |it| *it = facts(&[State::Healthy, State::Healthy, State::Wiped]);
+    let too_old: Fact = |it| _ = it.with_older_release.insert("n3".into());
+    let joins: Fact = |it| it.goals.push(goal(Verb::Join, 4, Some(4), None));
+    let forgets: Fact = |it| it.goals.push(goal(Verb::Forget, 3, None, Some(3)));
+    let drains: Fact = |it| it.goals.push(goal(Verb::LeaveWhenDrained, 3, None, Some(3)));
+    let learns: Fact = |it| learner(it, Condition::Healthy);
+    let cases: [(&[Fact], _); 28] = [
+        (&[|it| it.starting = Some(Default::default()), stopped], "inspect"),
+        (&[|it| *it = Facts::default()], "ask_member"),
+        (&[|it| it.has_leader = false, spare], "wait"),
+        (&[|it| _ = it.with_another_image.insert("n4".into()), spare], "restore_again"),
+        (&[|it| it.membership.outgoing = vec![MemberId(1), MemberId(3)], stopped, spare], "start"),
+        (&[spare], "join"),
+        (&[spare, stopped], "start join replace"),
+        (&[spare, stopped, forgets], "wait join"),
+        (&[wiped, forgets], "wait"),
+        (&[joins], "start"),
+        (&[joins, spare], "wait"),
+        (&[joins, spare, group], "recover_group"),
+        (&[drains, spare], "wait join"),
+        (&[drains, spare, |it| it.holds_moves = true], "join"),
+        (&[drains, spare, |it| it.plan.needs_repair = true], "join"),
+        (&[drains, |it| it.holds_moves = true], "wait"),
+        (&[group, stopped], "start"),
+        (&[group, stopped, too_old], "start_or_upgrade"),
+        (&[group, stopped, forgets], "recover_group"),
+        (&[learns, |it| stranded(it, "n1")], "wait"),
+        (&[learns, |it| stranded(it, "n4")], "promote"),
+        (&[learns, |it| _ = it.plan.heirs.insert("n4".into())], "promote"),
+        (&[learns, stopped], "start replace"),
+        (&[learns, stopped, joins], "start wait"),
+        (&[|it| learner(it, Condition::Down), stopped, |it| stranded(it, "n4")], "start"),
+        (&[|it| learner(it, Condition::Unhealthy("why".into()))], "inspect"),
+        (&[spare, silent], "join"),
+        (&[spare, silent, |it| stranded(it, "n1")], "join add_before_repair"),
+    ];
+    for (changes, expected) in cases {
+        let mut facts = facts(&[State::Healthy; 3]);
+        changes.iter().for_each(|change| change(&mut facts));
+        assert_eq!(actions(&next_steps(&facts)).join(" "), expected, "{facts:#?}");
+    }
+}
+
+#[test]
+fn a_step_names_its_subject_and_its_command() {
+    let names = || vec!["n2".to_owned(), "n3".to_owned()];
+    let group = |has_streams| {
+        NextStep::RecoverGroup(GroupWithoutQuorum { group: 1, has_streams, absent: names() })
+    };
+    let alarm = Alarm { kind: AlarmKind::Quota, node: "n1".into(), text: "full".into() };
+    for (step, part) in [
+        (NextStep::RestoreAgain(names()), "stop n2, n3, run `holdfast recover DIR --set-aside`"),
+        (NextStep::Recover(names()), "no quorum without the state of n2, n3."),
+        (group(true), "`holdfast stream abandon --group 1`"),
+        (group(false), "as its application describes"),
+        (NextStep::ChooseTopic { topic: "t".into(), nodes: names() }, "`holdfast topic delete t`"),
+        (NextStep::FindDisks(names()), "partitions of n2, n3 may be on no member"),
+        (NextStep::Archive { node: "n1".into(), directories: names() }, "an archive: n2, n3."),
+        (NextStep::Resolve(alarm), "the alarm on n1: full."),
+    ] {
+        assert!(step.to_string().contains(part), "{step}");
+    }
+    let severities = [AlarmKind::Missing, AlarmKind::Quarantined].map(AlarmKind::severity);
+    assert_eq!(severities, ["critical", "warning"]);
 }

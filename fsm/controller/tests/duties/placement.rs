@@ -4,6 +4,7 @@ use holdfast_controller::placement::Placement;
 use holdfast_controller::records::brokers::record_key;
 use holdfast_controller::records::{PartitionGoals, Rules};
 use holdfast_controller::{Action, Duty, Event};
+use holdfast_fsm::records::VolumeId;
 
 /// Creates a topic with six partitions and returns the spread after this many polls.
 fn spread_after(prepare: impl FnOnce(&mut Host), polls: u64) -> [usize; 3] {
@@ -68,4 +69,36 @@ fn spread_after_a_stale_pass(prepare: impl FnOnce(&mut Host)) -> [usize; 3] {
 fn a_removed_member_gets_no_partitions_from_a_stale_pass_if_the_rule_is_on() {
     assert_eq!(spread_after_a_stale_pass(|host| host.put(Rules::KEY, CHECK_OWNERS)), [3, 3, 0]);
     assert_eq!(spread_after_a_stale_pass(|_| ()), [2, 2, 2]);
+}
+
+#[test]
+fn partitions_follow_their_volume_once_no_member_can_serve_them_under_the_old_name() {
+    for (members, volume, expected) in
+        [(voters([1, 2, 4]), 3, "n4"), (voters(1..=4), 3, "n3"), (voters([1, 2, 4]), 4, "n3")]
+    {
+        let mut host = Host::new();
+        host.place("t", 1, 3, None);
+        host.configure(members);
+        host.set_peer(3, false, None);
+        host.set_peer(4, true, Some(0));
+        host.observed.accepted.last_mut().unwrap().owner.volume = VolumeId(volume);
+        host.run(&mut Placement::default(), SECOND);
+        assert_eq!(host.assignments()[0].owner.node, expected, "{:?}", host.proposed);
+        assert_eq!(host.proposed.len(), usize::from(expected == "n4"));
+    }
+}
+
+#[test]
+fn a_revived_partition_goes_to_the_member_with_its_records_or_waits_for_it() {
+    for (holder, is_up, expected) in
+        [("n3", true, [0, 0, 1]), ("n3", false, [0, 0, 0]), ("gone", true, [1, 0, 0])]
+    {
+        let mut host = Host::new();
+        host.create_topic("t", 1);
+        let goals = format!(r#"{{"revivals":{{"t":{{"holders":{{"0":"{holder}"}}}}}}}}"#);
+        host.put(PartitionGoals::KEY, goals);
+        host.set_peer(3, is_up, Some(0));
+        host.run(&mut Placement::default(), SECOND);
+        assert_eq!(host.spread(), expected, "{holder} {is_up}");
+    }
 }

@@ -1,4 +1,5 @@
 use crate::host::{Host, SECOND};
+use crate::notices::texts;
 use holdfast_consensus::MemberId;
 use holdfast_controller::reaping::Reaping;
 use holdfast_controller::records::Rules;
@@ -69,4 +70,35 @@ fn very_old_tombstones_are_removed_even_if_the_directory_scan_fails() {
     host.run_with(&mut Reaping::default(), 3 * SECOND, |_, _| Err("I/O error".to_owned()));
     assert_eq!(host.view.held().expect("read").counts.of(TableId::Tombstones), 0);
     assert_eq!(host.get(reap::report_key(MemberId(1))), None);
+}
+
+#[test]
+fn a_round_reports_what_it_has_removed_and_why_it_was_postponed() {
+    const POSTPONED: &str = "tombstone removal is postponed to the next round: no quorum";
+    let cases: [(&[u64], _, &[&str]); 3] = [
+        (&[2], true, &[]),
+        (&[2, 3], true, &["removed 2 tombstones"]),
+        (&[2, 3], false, &[POSTPONED]),
+    ];
+    for (reporters, has_quorum, expected) in cases {
+        let mut host = with_tombstones(2);
+        verify_digest(&host);
+        reporters.iter().for_each(|member| report(&mut host, *member));
+        host.has_quorum = has_quorum;
+        run(&mut host);
+        assert_eq!(texts(&host), expected);
+    }
+}
+
+#[test]
+fn rounds_are_as_far_apart_as_tombstones_are_kept_and_repeat_no_report() {
+    let mut host = with_tombstones(1);
+    verify_digest(&host);
+    let through = host.observed.applied.index;
+    let mut rounds = Vec::new();
+    host.run_with(&mut Reaping::default(), 7 * SECOND, |host, _| {
+        rounds.push(host.observed.log_time);
+        Ok(Some(through))
+    });
+    assert_eq!((rounds, host.proposed.len()), (vec![2 * SECOND, 4 * SECOND, 6 * SECOND], 1));
 }

@@ -1,6 +1,6 @@
 //! Golden tests of the records under reserved keys. Released builds write and read these bytes.
 
-use holdfast_consensus::MemberId;
+use holdfast_consensus::{ClusterId, MemberId};
 use holdfast_controller::records::{Codec, Joining, Kept, Removed, Replaced, Rules};
 use std::fmt::Debug;
 
@@ -97,4 +97,38 @@ fn the_list_of_removed_members_keeps_its_bytes_and_the_last_64_members() {
     assert_golden(&removed, r#"["first","00000000000000ff"]"#);
     assert!((1..64).all(|id| removed.insert(MemberId(id), "other")) && removed.contains("first"));
     assert!(removed.insert(MemberId(64), "other") && !removed.contains("first"));
+}
+
+#[test]
+fn a_declaration_of_loss_replaces_those_of_an_earlier_epoch() {
+    for (volumes, epoch, expected) in
+        [(&["b"][..], 1, &["a", "b"][..]), (&["b"], 2, &["b"]), (&[], 2, &["a"])]
+    {
+        let mut drain = holdfast_controller::records::Drain::default();
+        drain.declare_lost(&["a".to_owned()].into(), 1);
+        drain.declare_lost(&volumes.iter().map(ToString::to_string).collect(), epoch);
+        assert_eq!(Vec::from_iter(&drain.lost_disks), expected);
+    }
+}
+
+#[test]
+fn a_placement_continues_only_from_an_ancestor_once_those_are_recorded() {
+    for (lineage, other, epoch, expected) in [
+        (&[][..], 1, 0, true),
+        (&[], 2, 0, false),
+        (&[], 2, 5, true),
+        (&[1], 2, 5, false),
+        (&[1, 2], 2, 5, true),
+    ] {
+        let mut goals = holdfast_controller::records::PartitionGoals::default();
+        goals.lineage.extend(lineage.iter().map(|id| ClusterId(*id).to_string()));
+        let may_continue = goals.may_continue_from(ClusterId(other), ClusterId(1), epoch);
+        assert_eq!(may_continue, expected, "{lineage:?} {other} {epoch}");
+    }
+}
+
+#[test]
+fn the_lease_of_the_rules_has_a_limit() {
+    let lease = |lease_reads_ms| Rules { lease_reads_ms, ..Rules::default() }.lease();
+    assert_eq!([None, Some(200), Some(10_001)].map(lease), [0, 200_000, 10_000_000]);
 }

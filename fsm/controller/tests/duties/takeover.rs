@@ -54,3 +54,31 @@ fn incoming_moves_are_found_after_more_than_a_page_of_owned_partitions() {
     assert!(rows.iter().all(|row| row.owner == owner(2)));
     assert!(rows.iter().map(|row| row.partition).eq(0..1000));
 }
+
+#[test]
+fn a_pass_has_at_most_a_thousand_moves_wherever_the_pages_end() {
+    for (owned, incoming, expected) in [(0, 999, 999), (0, 1001, 1000), (600, 1200, 1000)] {
+        let mut host = Host::new();
+        host.place("a", owned + 1, 1, None);
+        host.place("b", incoming, 2, Some(1));
+        let action = host.step(&mut Takeover::default(), Event::Timer);
+        let Action::Request(Request::FindDirectories(rows)) = action else { panic!("{action:?}") };
+        assert_eq!(rows.len(), expected);
+    }
+}
+
+#[test]
+fn the_pause_doubles_while_no_move_completes_and_follows_the_time_of_a_scan() {
+    let mut host = Host::new();
+    let mut takeover = Takeover::default();
+    for pause_ms in [400, 800, 1600, 3200, 5000, 5000] {
+        let action = host.step(&mut takeover, Event::Proposed(Vec::new()));
+        assert_eq!(action, Action::Wait(pause_ms * 1000));
+    }
+    for (took, pause) in [(0, SECOND / 10), (SECOND, 4 * SECOND)] {
+        let mut takeover = Takeover::default();
+        assert_eq!(host.step(&mut takeover, Event::Timer), Action::Wait(0));
+        host.advance(took);
+        assert_eq!(host.step(&mut takeover, Event::Timer), Action::Wait(pause));
+    }
+}
