@@ -1,9 +1,15 @@
 //! The small types of the crate, at their limits.
 
+use crate::rivals::hello;
 use crate::world::members_of;
 use holdfast_consensus::fault::*;
+use holdfast_consensus::handshake::Hello;
+use holdfast_consensus::message::Message;
+use holdfast_consensus::peer_records::{PeerRecords, acknowledged};
 use holdfast_consensus::rng::SplitMix64;
-use holdfast_consensus::{Body, Entries, Entry, Index, LogId, MemberId, Membership};
+use holdfast_consensus::{
+    Body, ClusterId, Entries, Entry, Index, LogId, MemberId, Membership, Term,
+};
 
 #[test]
 fn the_generator_is_splitmix64_and_stays_within_its_bounds() {
@@ -73,4 +79,21 @@ fn a_reason_to_stop_passes_on_the_remedy_of_its_fault() {
         let problem = Problem::of(&reason);
         assert!(problem.remedy == remedy && problem.message.contains(text), "{problem:?}");
     }
+}
+
+#[test]
+fn a_hello_acknowledges_only_entries_of_its_own_term() {
+    let durable = LogId::new(2, 5);
+    for (term, expected) in [(2, durable), (3, LogId::default())] {
+        let mut records = PeerRecords::default();
+        for n in [1, 2] {
+            records.met(&Hello { term: Term(term), durable, ..hello(n, ClusterId(7), &[]) });
+        }
+        records.keep_only(&[MemberId(2)]);
+        let found = Vec::from_iter(records.all().map(|record| (record.of, record.acked)));
+        assert_eq!(found, [(MemberId(2), expected)]);
+    }
+    let result = Ok(durable);
+    let reply = Message::AppendReply { term: Term(2), round: 1, result, promise: 0, low: false };
+    assert_eq!(acknowledged(&reply), Some(durable));
 }

@@ -5,6 +5,7 @@ mod calls;
 mod digests;
 mod duties;
 mod log_lane;
+mod repair;
 mod retention;
 mod rig;
 mod storage;

@@ -1,6 +1,7 @@
 //! The storage in memory, with the optional parts of the traits under the control of a test.
 
 use bytes::Bytes;
+use holdfast_consensus::damage::CorruptEntry;
 use holdfast_consensus::fault::{LogFault, StoreFault};
 use holdfast_consensus::io::Persist;
 use holdfast_consensus::memory::*;
@@ -106,6 +107,10 @@ impl LogStore for Log {
 impl LogReader for Log {
     fn read(&self, from: Index, to: Index, max_bytes: usize) -> Result<Entries, LogFault> {
         self.inner().reader().read(from, to, max_bytes)
+    }
+
+    fn corrupt(&self, from: Index, to: Index) -> Vec<CorruptEntry> {
+        self.inner().reader().corrupt(from, to)
     }
 
     fn space(&self) -> Option<LogSpace> {

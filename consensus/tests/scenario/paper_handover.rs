@@ -83,6 +83,16 @@ fn only_another_voter_is_a_target_and_it_blocks_writes_only_if_it_keeps_up() {
 }
 
 #[test]
+fn a_transfer_to_a_voter_that_is_down_begins_once_that_voter_responds() {
+    let mut rig = leader();
+    rig.step(Input::PeerReset { peer: B });
+    assert_eq!(offers(&rig.step(Input::Transfer { to: B })), []);
+    assert_eq!(offers(&rig.after(50 * MS)), []);
+    assert_eq!(offers(&reply(&mut rig, B, 3, 2, false)), [(B, 250 * MS)]);
+    assert!(!accepts_writes(&mut rig));
+}
+
+#[test]
 fn an_unfit_leader_offers_its_place_to_each_voter_that_may_do_better_in_turn() {
     let cases: [(_, _, _, &[MemberId]); 5] = [
         (Applying::Slow, false, false, &[]),

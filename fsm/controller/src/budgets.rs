@@ -133,4 +133,20 @@ mod tests {
             assert_eq!(restarted.of(member), Some(report(newest)));
         }
     }
+
+    #[test]
+    fn only_members_keep_their_reports_and_only_other_voters_count() {
+        let mut budgets = Budgets::default();
+        for id in [1, 2, 4, 5] {
+            budgets.set_own(MemberId(id), 1, report(id));
+        }
+        let unchanged = budgets.encode().unwrap();
+        budgets.set_own(MemberId(1), 1, report(1));
+        assert_eq!(budgets.encode().unwrap(), unchanged);
+        let mut members = Membership::of_voters((1..=4).map(|id| (MemberId(id), format!("n{id}"))));
+        members.learners.extend(members.voters.pop());
+        budgets.retain(&members);
+        assert_eq!(Vec::from_iter(budgets.members()), [1, 2, 4].map(MemberId));
+        assert_eq!(budgets.other_voters(MemberId(1), &members), [Some(report(2)), None]);
+    }
 }
