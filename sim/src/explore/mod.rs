@@ -24,7 +24,7 @@
 //! - Responses arrive immediately. A delayed response counts as a loss.
 //! - A write is durable immediately, or the member crashes first.
 //! - A pre-vote reaches all voters immediately, or none of them. Its grants arrive before its
-//!   rejections.
+//!   rejections. One that is sent in response to another is discarded, unless it is delayed.
 //! - Losing a message is free, so a state is skipped if it was already seen with a superset of its
 //!   messages.
 //!

@@ -44,7 +44,7 @@ impl Search<'_> {
         let arrival = |kind| Step { member, input: with(code(kind, sent), Writes::Durable) };
         match message.kind {
             Kind::PreVote if parts(by).0 == kind::ISOLATED_TIME_OUT => return Route::Lost,
-            // Two pre-candidates could otherwise answer each other forever within one move.
+            // In a variant, two pre-candidates could otherwise answer each other forever within one move.
             Kind::PreVote if self.receives_pre_vote(cause) => return Route::InFlight,
             Kind::PreVote => steps.push_back(arrival(kind::DELIVER)),
             _ if !is_response(&message.message) || by & LATE == LATE => return Route::InFlight,

@@ -7,6 +7,7 @@ use crate::choices::{Actor, Stream};
 use crate::profile::Setup;
 use crate::trace::What;
 use bytes::Bytes;
+use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::job::{Call, ReplicaInput};
 use holdfast_consensus::message::Outcome;
 use holdfast_consensus::{Index, LogId, Micros, Ticket};
@@ -353,12 +354,15 @@ impl<S: Subject> WorldOf<S> {
                 self.finish_operation(client);
                 Ok(())
             }
-            Outcome::NotCommitted(_) => {
+            Outcome::NotCommitted(why) => {
                 // The client sometimes abandons a rejected command, which must then never take
                 // effect.
                 let give_up = self.choices.chance("gives-up", 300);
                 let refused = self.clients.all[client].work.as_ref().is_some_and(|it| it.refused);
-                if give_up && refused && S::abandon(self, client, node) {
+                // An idle client would excuse the lack of a leader in a partial partition.
+                let awaits_leader = self.phase == Phase::Partitioned
+                    && matches!(why, Refusal::NotLeader { .. } | Refusal::Deadline);
+                if give_up && refused && !awaits_leader && S::abandon(self, client, node) {
                     self.clients.all[client].work = None;
                     self.finish_operation(client);
                     return Ok(());

@@ -38,7 +38,9 @@ enum Topology {
 }
 
 impl Topology {
-    const ALL: [Self; 3] = [Self::Star, Self::Chain, Self::Bridge];
+    /// Each topology with its name and its weight.
+    const ALL: [(Self, (&'static str, u64)); 3] =
+        [(Self::Star, ("star", 2)), (Self::Chain, ("chain", 1)), (Self::Bridge, ("bridge", 1))];
 
     const fn fault(self) -> Fault {
         match self {
@@ -236,9 +238,8 @@ impl<S: Subject> WorldOf<S> {
     }
 
     fn impose_topology(&mut self, hub: usize) {
-        let names = [("star", 2), ("chain", 1), ("bridge", 1)];
-        let drawn = self.choices.among("topology", &names);
-        let topology = Topology::ALL[drawn];
+        let drawn = self.choices.among("topology", &Topology::ALL.map(|(_, option)| option));
+        let (topology, (name, _)) = Topology::ALL[drawn];
         let mut others = self.members_in_service();
         others.retain(|node| *node != hub);
         let mut row = Vec::new();
@@ -249,7 +250,7 @@ impl<S: Subject> WorldOf<S> {
         row.insert(middle, hub);
         self.faults.count(topology.fault());
         self.count_older_log(hub, &row);
-        self.note(Some(hub), || What::fault(names[drawn].0, "is the hub of a partial partition"));
+        self.note(Some(hub), || What::fault(name, "is the hub of a partial partition"));
         let position = |node| row.iter().position(|it| *it == node);
         self.cut_pairs(|a, b| {
             position(a).zip(position(b)).is_some_and(|(a, b)| !topology.connects(a, b, middle))
