@@ -1,6 +1,7 @@
 //! The checks after the faults have ended: the cluster must recover, and its duties must complete.
 
 use super::ensure;
+use super::placement::has_met_goals;
 use super::quorum::truth;
 use super::rights::{Level, Right};
 use crate::clients::broker::{Activity, directory};
@@ -8,6 +9,7 @@ use crate::clients::operator::{rules, voters};
 use crate::clients::request::{Request, inside, json, number};
 use crate::clients::watcher::Watch;
 use crate::clients::{mvcc, pipeline, streams};
+use crate::drills::keep_copy_in_use;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -65,7 +67,14 @@ pub(crate) async fn run(world: &Rc<World>) {
         eventually(world, ("progress", WITHIN), async || serves(world, machine).await).await;
     }
     mvcc::finish(world).await;
-    eventually(world, ("placement", WITHIN), async || is_placed(world)).await;
+    let ends_placed = async || {
+        let awaits_rebalance = has_met_goals(&world.ledger.borrow().metadata).is_err();
+        if awaits_rebalance && !world.intents.borrow().lost.is_empty() {
+            keep_copy_in_use(world).await?;
+        }
+        is_placed(world)
+    };
+    eventually(world, ("placement", WITHIN), ends_placed).await;
     eventually(world, ("duties", WITHIN), async || follows_rules(world)).await;
     for machine in members(world) {
         eventually(world, ("progress", WITHIN), async || has_converged(world, machine)).await;
@@ -184,7 +193,7 @@ pub(crate) fn is_placed(world: &World) -> Result<(), String> {
         );
         ensure!(directory(world, row, &row.owner).is_some(), "{owner} has no directory for {name}");
     }
-    super::placement::has_met_goals(&ledger.metadata)?;
+    has_met_goals(&ledger.metadata)?;
     members(world).try_for_each(|it| super::copies::is_swept(world, it))
 }
 

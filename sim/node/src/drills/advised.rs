@@ -10,6 +10,7 @@ use crate::clients::request::Request;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
+use holdfast_fsm::records::Assignment;
 use holdfast_host::MembershipRequest::{Join, Replace};
 use holdfast_log::Disk;
 use holdfast_service::next_step::{AlarmKind, NextStep};
@@ -49,11 +50,7 @@ impl<'a> Advised<'a> {
                 .find(|machine| is_ready(machine).is_ok())
                 .or_else(|| members(world).find(|machine| machine.applied() > 0))
                 .ok_or("no member runs")?;
-            let request = Request::by_owner(world, asked.number, Need::LastKnown);
-            let step = request
-                .send(async |service: &Service, cx: Context| service.next_step(&cx).await)
-                .await;
-            let step = step.map_err(|why| why.message)?;
+            let step = next_step(world, asked).await?;
             if is_done(&step) {
                 return Ok(());
             }
@@ -202,6 +199,27 @@ impl<'a> Advised<'a> {
             _ => {}
         }
     }
+}
+
+/// A disk that was declared lost can return with records that the new owner lacks. No partition moves until the operator
+/// has chosen a copy. If the cluster asks for that, this keeps the one in use.
+pub(crate) async fn keep_copy_in_use(world: &Rc<World>) -> Result<(), String> {
+    let asked = members(world).next().ok_or("no member runs")?;
+    let step = next_step(world, asked).await?;
+    let NextStep::Choose { partition, .. } = &step else { return Ok(()) };
+    let is_forced = |row: &Assignment| row.stamp.name == *partition && row.forced_at.is_some();
+    if let Some(row) = placements(asked)?.into_iter().find(is_forced) {
+        tracing::info!("OPERATOR keeps the copy of {}, after: {step}", row.owner.node);
+        let choice = NextStep::Choose { partition: row.stamp.name, node: row.owner.node };
+        Advised::new(world, Vec::new()).take(choice).await;
+    }
+    Ok(())
+}
+
+async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, String> {
+    let request = Request::by_owner(world, asked.number, Need::LastKnown);
+    let step = request.send(async |service: &Service, cx: Context| service.next_step(&cx).await);
+    step.await.map_err(|why| why.message)
 }
 
 fn archive(machine: &Machine, area: &str, directories: &[String]) {

@@ -11,6 +11,8 @@ mod rollback;
 mod slowness;
 mod survivor;
 
+pub(crate) use advised::keep_copy_in_use;
+
 use crate::check::finish::{self, WITHIN, eventually};
 use crate::clients::operator::{self, voters};
 use crate::clients::request::Request;
