@@ -14,7 +14,7 @@ pub(crate) struct Explore {
     #[arg(long, default_value_t = Bounds::default().nodes, value_parser = clap::value_parser!(u8).range(1..=5))]
     nodes: u8,
     /// Number of initial voters (default: all nodes). The other nodes are learners or have not
-    /// joined yet.
+    /// joined yet. With this option, the search starts with a leader and checks every next election.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     voters: Option<u8>,
     /// Number of initial learners.
