@@ -11,7 +11,7 @@ fn is_request(message: &Message) -> bool {
 }
 
 /// Reports a digest for the newest state, which differs from the replica's by this much.
-fn report(rig: &mut Rig, from: MemberId, difference: u128) {
+pub(super) fn report(rig: &mut Rig, from: MemberId, difference: u128) {
     let applied = rig.status().applied;
     let states = vec![StateAt { index: applied.last.index, digest: applied.digest ^ difference }];
     rig.deliver(

@@ -80,7 +80,8 @@ fn the_size_of_the_state_and_the_free_space_decide_on_snapshots_and_on_the_log()
 
 #[test]
 fn the_number_of_entries_justifies_a_snapshot_unless_the_state_is_larger_than_they_are() {
-    let cases: [(fn(&mut SnapshotPolicy), _, &[u64]); 5] = [
+    type Change = fn(&mut SnapshotPolicy);
+    let cases: [(Change, _, &[u64]); 5] = [
         (|_| (), 0, &[20]),
         (|_| (), 1_500_000, &[24]),
         (|_| (), 3_500_000, &[]),

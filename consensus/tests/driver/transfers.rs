@@ -1,5 +1,6 @@
 //! Both ends of the transfer of a snapshot.
 
+use super::digests::report;
 use super::rig::{A, C, Rig, Setup, first_entry, full, poisoned, push};
 use super::storage::PLAN;
 use crate::world::{MS, SECOND};
@@ -106,9 +107,14 @@ fn chunks_follow_the_acknowledgements_and_go_back_after_a_repeated_one() {
 fn a_snapshot_is_written_for_a_peer_if_there_is_none_or_if_it_is_unreadable() {
     let on_demand = sender(Some(DiskPlan { snapshots_on_demand: true, ..PLAN }));
     let mut unreadable = sender(None);
-    unreadable.failing = Some((&["ship"], StoreFault::Snapshot("corrupt".into())));
-    acknowledge(&mut unreadable, 0, TransferState::Wanted);
-    for (mut rig, offers) in [(on_demand, 1), (unreadable, 2)] {
+    let mut disputed = sender(None);
+    report(&mut disputed, A, 1);
+    assert!(disputed.reports().standing.disputed_at.is_some());
+    for rig in [&mut unreadable, &mut disputed] {
+        rig.failing = Some((&["ship"], StoreFault::Snapshot("corrupt".into())));
+        acknowledge(rig, 0, TransferState::Wanted);
+    }
+    for (mut rig, offers) in [(on_demand, 1), (unreadable, 2), (disputed, 2)] {
         rig.run(100 * MS);
         assert_eq!((rig.times("pin").len(), rig.times_sent(C, is_offer).len()), (1, offers));
     }

@@ -403,3 +403,31 @@ fn reopen_replaces_corrupt_entry_list() {
         "entries rewritten from memory are not corrupt"
     );
 }
+
+#[test]
+fn member_without_any_peer_looks_for_one_ever_more_rarely() {
+    let base = recovered(in_term(4), &voters(3), &LOG);
+    let lost = Recovered { memberships: Vec::new(), corrupt: vec![known(1, 1)], ..base };
+    let mut config = CoreConfig::new(ME);
+    config.election_min = 100_000_000;
+    config.election_max = 200_000_000;
+    let mut rig = Rig::with(config, lost);
+    rig.after(0);
+    for pause in [50, 100, 200, 400, 800, 1600, 3200, 5000, 5000] {
+        assert_eq!(rig.core.next_deadline(), Some(rig.now + pause * 1000));
+        rig.expire();
+    }
+}
+
+#[test]
+fn request_has_at_most_64_entries_including_its_anchor() {
+    let ids = Vec::from_iter((1..=100).map(|index| (1, index)));
+    // The entries from 2 on are corrupt, and the last of them has lost its identity.
+    for (last, through) in [(63, 64), (64, 65), (65, 64), (66, 65), (67, 65)] {
+        let corrupt = (2..last).map(|index| known(1, index)).chain([unknown(last)]).collect();
+        let stored = Recovered { corrupt, ..recovered(in_term(1), &voters(3), &ids) };
+        let mut rig = Rig::with(CoreConfig::new(ME), stored);
+        let out = rig.after(0);
+        assert_eq!(next_request(&mut rig, &out).2, Vec::from_iter(2..=through), "{last}");
+    }
+}

@@ -36,6 +36,8 @@ fn history_is_trimmed_to_its_size_at_once_and_to_its_age_later() {
     host.run(&mut duty, History::POLL);
     let trimmed = head(&host);
     assert!((99_000..=100_000).contains(&trimmed.bytes), "{trimmed:?}");
+    let Proposal::History(MvccCommand::Trim(aim)) = host.proposed[0] else { panic!("it trims") };
+    assert_eq!(aim.bytes, 99_610, "a trim aims one part in 256 below the limit");
     host.proposed.clear();
     host.run(&mut duty, 900 * SECOND);
     assert_eq!(head(&host), trimmed);

@@ -61,7 +61,8 @@ fn placement_reports_its_progress_or_why_no_node_is_eligible() {
 fn moves_are_reported_with_their_number_and_their_cause() {
     const EVEN: &str = "the partitions are spread evenly";
     const JOINED: &str = "started a rebalance, because a new voter can take partitions";
-    let cases: [(_, fn(&mut Host), &[&str]); 3] = [
+    type Change = fn(&mut Host);
+    let cases: [(_, Change, &[&str]); 3] = [
         (1, |host| drain(host, 3, &[]), &["updated 1 partition move"]),
         (1, |host| host.put(PartitionGoals::KEY, r#"{"rebalance":true}"#), &[EVEN]),
         (

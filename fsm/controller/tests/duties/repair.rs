@@ -185,7 +185,8 @@ fn the_metadata_and_the_census_decide_what_a_copy_means() {
     let earlier = [open(1, 10), in_epoch(0, moved(open(2, 8)))];
     let longer = [bare(1, 10), sized(6, moved(bare(2, 8)))];
     let rivals = [open(1, 10), sized(6, open(2, 20))];
-    let cases: [(&[_], fn(&mut Case), _, _); 8] = [
+    type Change = fn(&mut Case);
+    let cases: [(&[_], Change, _, _); 8] = [
         (&earlier, |case| row(case).length = 0, "Conflict [n1@10 n2@8] {}", true),
         (&longer, |_| (), "Conflict [n2@8 n1@10] {}", true),
         (&longer, |case| row(case).forced_at = Some(10), "Conflict [n1@10 n2@8] {}", true),

@@ -170,3 +170,13 @@ fn a_cursor_reads_from_where_it_was_moved() {
     }
     assert!(cursor.seek(SeekFrom::End(-7)).is_err());
 }
+
+#[test]
+fn a_backup_that_cannot_be_read_is_not_called_incomplete() {
+    let intact = backup(&started(&MemDisk::new()));
+    let disk = MemDisk::from_files([("backup".into(), intact)].into());
+    let file = Cursor::from(real(&disk).open("backup", Mode::Read).unwrap());
+    disk.fail_next(Op::Read, "backup");
+    let problem = Backup::load::<OnDisk<Rows>>(Box::new(file)).err().unwrap();
+    assert!(problem.message.starts_with("cannot be read"), "{problem}");
+}

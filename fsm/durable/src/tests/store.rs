@@ -278,3 +278,21 @@ fn the_check_of_a_store_names_the_rule_that_it_breaks() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_restart_and_a_snapshot_remember_whether_the_state_was_compared() {
+    for is_compared in [false, true] {
+        let disk = MemDisk::new();
+        let mut machine = started(&disk);
+        if is_compared {
+            apply(&mut machine, &[entry::named_capture(1, 0)]).unwrap();
+        }
+        let mut copy = open(&MemDisk::new());
+        let snapshot = transfer(&mut machine, &mut copy);
+        copy.adopt(snapshot).unwrap();
+        machine.checkpoint().unwrap();
+        drop(machine);
+        let found = [copy, open(&disk)].map(|it| it.view().summary().is_compared);
+        assert_eq!(found, [is_compared; 2]);
+    }
+}
