@@ -111,7 +111,7 @@ reasons! {
         mine: u64,
     } = "shorter":
         "the owner reported {reported} records, but this copy has {mine} and may have records \
-         that exist nowhere else; compare them manually";
+         that exist nowhere else: quarantined; compare them manually";
     Forced {
         /// The forced move.
         at: u64,
@@ -223,7 +223,7 @@ impl Keep {
         )
     }
 
-    /// True if this cluster can never permit the deletion, so an operator must inspect the data.
+    /// True if waiting does not help, so an operator must inspect the data. The node then raises an alarm.
     #[must_use]
     pub const fn is_quarantine(&self) -> bool {
         matches!(
@@ -232,6 +232,7 @@ impl Keep {
                 | Self::OtherEpoch { .. }
                 | Self::OtherVolume { .. }
                 | Self::BadStamp(_)
+                | Self::Shorter { .. }
                 | Self::Forced { .. }
         )
     }
