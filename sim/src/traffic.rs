@@ -1,7 +1,7 @@
 //! Counts the messages of a campaign or a search by kind.
 //!
 //! A check says nothing about a message that no member received. It is therefore inconclusive
-//! unless it has delivered every kind. [`EXCEPTIONS`] relaxes that for the kinds of Holdfast's own
+//! unless it has delivered every kind. `EXCEPTIONS` relaxes that for the kinds of Holdfast's own
 //! protocol, so a kind that a variant adds must be delivered, even if the check never sent it.
 
 use holdfast_consensus::comparison::DigestReport;

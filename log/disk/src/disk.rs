@@ -15,7 +15,7 @@ pub trait Disk: Clone + Send + Sync + Debug + 'static {
     ///
     /// # Errors
     /// `NotFound`, `AlreadyExists` (for [`Mode::CreateNew`]), `StorageFull`, or another I/O error.
-    /// [`is_full`](crate::is_full) recognizes all out-of-space errors.
+    /// `QuotaExceeded` and `FileTooLarge` also mean that the space has run out.
     fn open(&self, path: &str, mode: Mode) -> io::Result<Self::File>;
     /// Names of the entries of a directory, sorted. The root is `""`.
     ///
