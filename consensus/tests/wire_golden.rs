@@ -3,6 +3,7 @@
 //! all other input.
 #![forbid(unsafe_code)]
 
+use crate::common::hex;
 use bytes::{Bytes, BytesMut};
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::handshake::{Hello, PROTOCOL_VERSION};
@@ -17,14 +18,6 @@ use holdfast_consensus::{
 };
 use proptest::prelude::*;
 use std::assert_matches;
-use std::fmt::Write as _;
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes every write");
-        text
-    })
-}
 
 fn membership() -> Membership {
     Membership {

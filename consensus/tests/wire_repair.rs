@@ -2,6 +2,7 @@
 //! trips.
 #![forbid(unsafe_code)]
 
+use crate::common::hex;
 use bytes::Bytes;
 use holdfast_consensus::message::{Message, REPAIR_WANTS_MAX};
 use holdfast_consensus::wire::{self, FrameError};
@@ -10,14 +11,6 @@ use holdfast_consensus::{
 };
 use proptest::prelude::*;
 use std::assert_matches;
-use std::fmt::Write as _;
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes every write");
-        text
-    })
-}
 
 fn corrupt(index: u64, term: Option<u64>) -> CorruptEntry {
     let known = term.map(|term| Identity { term: Term(term), crc: 0xc0de });

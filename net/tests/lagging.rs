@@ -1,19 +1,13 @@
 //! Members that respond, but do not keep up.
 
+use crate::common::nodes::led_by_n1;
 use crate::common::status::last_words;
 use crate::common::{Cluster, Testbed, eventually, http, kill, sleep};
 use rustix::process::Signal;
-use std::path::Path;
 use std::time::Duration;
 
 /// Longer than any of these tests.
 const STALL: Duration = Duration::from_secs(600);
-
-fn led_by_n1(dir: &Path, flags: &[&str]) -> Cluster {
-    let trio = Cluster::of_three(dir, flags);
-    trio.cluster(0, &["transfer", "n1"]);
-    trio
-}
 
 fn put(cluster: &Cluster) -> (u16, String) {
     http(cluster.port, "PUT", "/v1/kv/k?timeout_ms=100", b"v")

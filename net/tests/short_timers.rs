@@ -1,16 +1,10 @@
 //! The alarm for disks and links that are slower than the election timeouts.
 
+use crate::common::nodes::led_by_n1;
 use crate::common::status::labelled;
 use crate::common::{Cluster, Testbed, done, eventually, get_json, http, sleep, stdout};
 use holdfast_sim_node::testbed::links;
-use std::path::Path;
 use std::time::Duration;
-
-fn led_by_n1(dir: &Path) -> Cluster {
-    let trio = Cluster::of_three(dir, &[]);
-    trio.cluster(0, &["transfer", "n1"]);
-    trio
-}
 
 /// Writes until a node has the alarm, or no longer has it.
 fn write_until_alarm(cluster: &Cluster, node: u16, is_raised: bool) {
@@ -25,7 +19,7 @@ fn write_until_alarm(cluster: &Cluster, node: u16, is_raised: bool) {
 fn a_disk_that_is_slower_than_the_timers_raises_an_alarm_until_it_recovers() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = led_by_n1(dir.path());
+    let trio = led_by_n1(dir.path(), &[]);
     trio.delay_syncs(2, Duration::from_millis(400));
     write_until_alarm(&trio, 2, true);
     let report = stdout(&trio.run_at(0, &["health"]));
@@ -41,7 +35,7 @@ fn a_disk_that_is_slower_than_the_timers_raises_an_alarm_until_it_recovers() {
 fn a_slow_disk_raises_the_alarm_through_any_group_and_any_group_ends_it() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = led_by_n1(dir.path());
+    let trio = led_by_n1(dir.path(), &[]);
     done(&trio.run(&["stream", "create", "orders", "--timeout", "60"]));
     sleep(Duration::from_secs(2));
     trio.delay_syncs(2, Duration::from_millis(400));
@@ -57,7 +51,7 @@ fn a_slow_disk_raises_the_alarm_through_any_group_and_any_group_ends_it() {
 fn links_that_are_slower_than_the_timers_raise_an_alarm() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
-    let trio = led_by_n1(dir.path());
+    let trio = led_by_n1(dir.path(), &[]);
     links::set_delay(Duration::from_millis(90));
     let alarm = eventually("the alarm", || {
         Some(get_json(trio.port, "/v1/status")["alarms"][0].as_str()?.to_owned())

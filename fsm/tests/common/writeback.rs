@@ -1,21 +1,18 @@
 //! Stores with background checkpoints.
 
+use crate::common::overlay::with_cache;
 use crate::common::*;
 use holdfast_consensus::Index;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_fsm::{Metastore, StoreOptions, Writeback};
+use holdfast_fsm::{Metastore, Writeback};
 use holdfast_log::MemDisk;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 
 /// The overlay holds the changes of two checkpoints, and each step writes one row.
 pub(crate) const CACHE: usize = 128 << 10;
 
 pub(crate) fn open_with_worker(disk: &MemDisk) -> (Metastore<MemDisk>, Receiver<Writeback>) {
-    let options = StoreOptions { cache_bytes: CACHE, ..options() };
-    let mut machine = Metastore::open(disk.clone(), options).expect("the store opens");
-    let (sender, checkpoints) = channel();
-    machine.write_behind(move |due| sender.send(due).expect("the test listens"));
-    (machine, checkpoints)
+    with_cache(disk, CACHE)
 }
 
 /// Overwrites the same keys, so that their pages are freed and reused.

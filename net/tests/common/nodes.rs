@@ -24,6 +24,12 @@ pub(crate) fn small(dir: &Path) -> (Process, u16) {
     single(dir, &["--http-connections", "8"])
 }
 
+pub(crate) fn led_by_n1(dir: &Path, flags: &[&str]) -> Cluster {
+    let trio = Cluster::of_three(dir, flags);
+    trio.cluster(0, &["transfer", "n1"]);
+    trio
+}
+
 /// Bootstraps three nodes without configuration files, so that each start can change the list.
 pub(crate) fn formed(dir: &Path) -> Cluster {
     let mut three = Cluster::new(dir);

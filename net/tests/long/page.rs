@@ -4,6 +4,7 @@
 
 use crate::chromium::Chromium;
 use crate::common::commands::at;
+use crate::common::nodes::led_by_n1;
 use crate::common::{
     Cluster, Testbed, binary, disk, done, eventually, flip, get_json, holdfast, http, log_dump,
     parse_json, stdout, text,
@@ -62,12 +63,6 @@ impl Replay {
         let bodies = RESOURCES.map(|(path, _)| (path, http(port, "GET", path, b"").1));
         *self.bodies.lock().expect("unpoisoned") = bodies.into();
     }
-}
-
-fn led_by_n1(dir: &Path, flags: &[&str]) -> Cluster {
-    let trio = Cluster::of_three(dir, flags);
-    trio.cluster(0, &["transfer", "n1"]);
-    trio
 }
 
 /// Creates a topic with a partition on every node, and returns the directory of one on n3.

@@ -1,21 +1,12 @@
 //! Settings that depend on the process: its log format, its working directory and proxies.
 
+use crate::common::nodes::{alone, wait_until_ready};
 use crate::common::{
-    Process, binary, done, eventually, free_ports, holdfast, http, json, serve_among, stderr,
+    Process, binary, done, eventually, free_ports, holdfast, json, serve_among, stderr,
 };
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output};
-
-/// Arguments of a cluster of one; HTTP on `port`, peers on the next one.
-fn alone(port: u16, dir: &Path) -> Vec<String> {
-    let dir = dir.to_str().expect("UTF-8");
-    let members = format!("n1=127.0.0.1:{}", port + 1);
-    let http = format!("127.0.0.1:{port}");
-    ["--name", "n1", "--data-dir", dir, "--http-addr", &http, "--initial-members", &members]
-        .map(str::to_owned)
-        .to_vec()
-}
 
 fn start(port: u16, dir: &Path, more: &[&str]) -> Process {
     let mut command = binary();
@@ -23,11 +14,6 @@ fn start(port: u16, dir: &Path, more: &[&str]) -> Process {
     let node = Process::start(command);
     wait_until_ready(&node, port);
     node
-}
-
-fn wait_until_ready(node: &Process, port: u16) {
-    node.wait_for_line("the listeners", |line| line.contains("HTTP on"));
-    eventually("the node is ready", || (http(port, "GET", "/readyz", b"").0 == 200).then_some(()));
 }
 
 #[test]

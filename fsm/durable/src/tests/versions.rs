@@ -1,6 +1,7 @@
 //! The version gate, the initial state, request ids and comparisons.
 
 use super::compatibility::hex;
+use super::evolution::new;
 use super::{Machine, apply, transfer};
 use crate::application::{App, Context};
 use crate::internal::{self, Requirement, announced, required_to_join, state_hash};
@@ -42,10 +43,6 @@ impl<const VERSION: u16, const STEP: u64> App for Tally<VERSION, STEP> {
         self.0 += STEP;
         self.0
     }
-}
-
-fn new<A: App>() -> Machine<A> {
-    Machine::open(MemDisk::new()).unwrap()
 }
 
 fn once(command: &Command) -> bytes::Bytes {
