@@ -62,6 +62,7 @@ pub trait App: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The leader commits that command once the deadline has passed. Every member calls this method again at that entry,
     /// and applies the command only if a deadline is still due. So the command never runs early, twice, or for a deadline
     /// that another command has removed. A restart of all members delays it by at most five seconds plus the outage.
+    /// That outage includes any time in which the cluster rejects commands, as it does while its state is in dispute.
     ///
     /// The rules of [`Self::apply`] hold here too. It runs after every batch of commands, so keep it cheap.
     fn deadline(&self, version: u16) -> Option<Duration> {
