@@ -3,7 +3,6 @@
 //! 4.3), and learners never count.
 
 use crate::types::{Index, MemberId, Membership};
-use std::fmt;
 
 /// The number of voters that can be counted without allocating. A leader counts several times per
 /// step.
@@ -100,54 +99,6 @@ pub(crate) fn overlaps_every_majority(
     })
 }
 
-/// A text chart with one bar per voter up to its index, followed by the quorum's index.
-#[derive(Clone, Debug)]
-pub struct Picture<'a> {
-    membership: &'a Membership,
-    matched: Vec<(MemberId, Index)>,
-}
-
-impl<'a> Picture<'a> {
-    /// A picture of a configuration, given each member's durable match.
-    #[must_use]
-    pub fn new(membership: &'a Membership, matched: impl Fn(MemberId) -> Index) -> Self {
-        let matched = membership.members().into_iter().map(|m| (m, matched(m))).collect();
-        Self { membership, matched }
-    }
-
-    fn at(&self, member: MemberId) -> Index {
-        self.matched.iter().find(|(m, _)| *m == member).map_or(Index(0), |(_, i)| *i)
-    }
-
-    fn write_voter_set(
-        &self,
-        f: &mut fmt::Formatter<'_>,
-        title: &str,
-        members: &[MemberId],
-    ) -> fmt::Result {
-        const BAR: u64 = 20;
-        let top = self.matched.iter().map(|(_, i)| i.0).max().unwrap_or(0).max(1);
-        writeln!(f, "{title} ({} of {} needed)", majority(members.len()), members.len())?;
-        for member in members {
-            let index = self.at(*member);
-            let len = usize::try_from(index.0.saturating_mul(BAR) / top).unwrap_or(0);
-            let name = self.membership.name_of(*member);
-            writeln!(f, "  {name:<16} |{:<20}| {index}", "=".repeat(len))?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Picture<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write_voter_set(f, "voters", &self.membership.voters)?;
-        if !self.membership.outgoing.is_empty() {
-            self.write_voter_set(f, "outgoing", &self.membership.outgoing)?;
-        }
-        write!(f, "quorum at {}", committed(self.membership, |m| self.at(m)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -199,17 +150,5 @@ mod tests {
         let none = Membership::default();
         assert_eq!(committed(&none, |_| Index(9)), Index(0));
         assert_ne!(verdict(&none, |_| Some(true)), Verdict::Won);
-    }
-
-    #[test]
-    fn picture_shows_each_match_index() {
-        let m = voters(3);
-        let picture = Picture::new(&m, at(&[4, 2, 0])).to_string();
-        let expected = "voters (2 of 3 needed)\n  \
-            n1               |====================| i4\n  \
-            n2               |==========          | i2\n  \
-            n3               |                    | i0\n\
-            quorum at i2";
-        assert_eq!(picture, expected);
     }
 }

@@ -1,7 +1,7 @@
 //! Creating a topic together with its link.
 
 use crate::common::*;
-use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSource, StateMachine};
+use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, StateMachine};
 use holdfast_consensus::{Body, ClusterId, Index, MemberId};
 use holdfast_fsm::backup::{self, RestoredIdentity};
 use holdfast_fsm::child::CreateChild;
@@ -122,8 +122,6 @@ fn largest_link_fits_into_snapshot_and_backup() {
         PARTITIONS_MAX as usize
     );
 
-    let mut frames = backup::Frames::new(std::io::Cursor::new(chunks.concat()));
-    assert!(std::iter::from_fn(|| frames.next_chunk().unwrap()).eq(chunks.iter().cloned()));
     let options = HomeOptions {
         name: "n1".to_owned(),
         fresh_member: MemberId(1),

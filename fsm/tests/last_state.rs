@@ -6,7 +6,7 @@ use crate::common::{command, fresh, put, run, snapshot};
 use holdfast_consensus::traits::{LogStore, SnapshotSink, SnapshotStore, StateMachine};
 use holdfast_consensus::{Entry, Index, LogId};
 use holdfast_fsm::StoreOptions;
-use holdfast_fsm::backup::{BackupError, last_state};
+use holdfast_fsm::backup::{BackupError, last_state_of};
 use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::mem_disk::{KeepAll, LoseAll, Op};
 use holdfast_log::restore::install_snapshot;
@@ -45,7 +45,7 @@ fn read_last_entry(disk: &MemDisk, force: bool) -> Result<LogId, BackupError> {
     let log = LogOptions { segment_bytes: 32_768 };
     let options = HomeOptions { name: "n1".to_owned(), fresh_member: MEMBER, log };
     let preview = Overlay::over(disk.clone()).expect("the disk works");
-    last_state(preview, &options, StoreOptions::small, force).map(|state| state.last)
+    last_state_of(preview, 0, &options, StoreOptions::small, force).map(|state| state.last)
 }
 
 fn last_entry(disk: &MemDisk, force: bool) -> Option<LogId> {

@@ -209,7 +209,7 @@ fn fenced_member_keeps_partial_snapshots() {
 
 fn reserved(disk: &MemDisk) -> SnapshotFiles<MemDisk> {
     let store = SnapshotFiles::open(disk.clone(), None).unwrap();
-    store.reserve_space(10_000, &mut 20_000).unwrap();
+    store.reserve_space(10_000, &mut 20_000, 0).unwrap();
     store
 }
 
@@ -218,7 +218,7 @@ fn withheld_room_is_not_reserved_but_a_snapshot_may_use_it() {
     let store = SnapshotFiles::open(MemDisk::new(), None).unwrap();
     publish(&store, 1, &[7; 9000]).unwrap();
     let mut room = 12_000;
-    store.reserve_space_leaving(10_000, &mut room, 4000).unwrap_err();
+    store.reserve_space(10_000, &mut room, 4000).unwrap_err();
     assert_eq!(room, 12_000);
     publish(&store, 2, &[7; 9000]).unwrap();
 }
@@ -227,7 +227,7 @@ fn withheld_room_is_not_reserved_but_a_snapshot_may_use_it() {
 fn first_snapshot_takes_the_spare_that_has_its_space() {
     let disk = MemDisk::new();
     let store = SnapshotFiles::open(disk.clone(), None).unwrap();
-    store.reserve_space(10_000, &mut 12_000).unwrap_err();
+    store.reserve_space(10_000, &mut 12_000, 0).unwrap_err();
     disk.set_budget(Some(disk.used() + 512));
     publish(&store, 1, &[7; 9000]).unwrap();
 }
@@ -248,7 +248,7 @@ fn state_that_has_outgrown_one_spare_takes_both() {
     let disk = MemDisk::new();
     let store = reserved(&disk);
     store.set_state_bytes(15_000);
-    store.reserve_space(16_000, &mut 0).unwrap_err();
+    store.reserve_space(16_000, &mut 0, 0).unwrap_err();
     disk.set_budget(Some(disk.used() + 512));
     publish(&store, 1, &[7; 15_000]).unwrap();
 }
@@ -258,7 +258,7 @@ fn first_snapshot_does_not_exceed_the_room() {
     let disk = MemDisk::new();
     let store = SnapshotFiles::open(disk.clone(), None).unwrap();
     store.set_state_bytes(9000);
-    store.reserve_space(10_000, &mut 4000).unwrap_err();
+    store.reserve_space(10_000, &mut 4000, 0).unwrap_err();
     publish(&store, 1, &[7; 9000]).unwrap_err();
     assert_eq!(disk.used(), 0);
 }

@@ -533,7 +533,7 @@ fn full_disk_rejects_before_writing() {
 fn repeated_starts_on_a_full_disk_use_the_space_of_the_next_snapshot() {
     let mut disk = MemDisk::new();
     let log = open(&disk).unwrap();
-    log.snapshots().reserve_space(1 << 20, &mut (4 << 20)).unwrap();
+    log.snapshots().reserve_space(1 << 20, &mut (4 << 20), 0).unwrap();
     drop(log);
     let size = disk.used() + 512;
     for index in 1..=6 {

@@ -116,9 +116,6 @@ pub enum TopicCommand {
 }
 
 impl TopicCommand {
-    /// The entry types of these commands.
-    pub const KINDS: [u16; 3] = [kind::ALTER_TOPIC, kind::ADD_SCHEMA, kind::CREATE_WHOLE_TOPIC];
-
     /// The entry type.
     #[must_use]
     pub const fn kind(&self) -> u16 {
@@ -171,7 +168,7 @@ impl TopicCommand {
         Ok(encode_envelope(self.kind(), None, Some(request), &payload))
     }
 
-    /// Decodes the payload of an envelope of one of [`TopicCommand::KINDS`].
+    /// Decodes the payload of an envelope that holds one of these commands.
     ///
     /// # Errors
     /// [`CodecError`]; it is the same on every replica, so it is returned as a response.

@@ -3,10 +3,9 @@
 use super::restamp::Restamper;
 use super::{BackupError, Checker};
 use crate::header::Header;
-use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length, split_chunk};
+use crate::snapshot::{FRAME_HEAD, Parser, Part, frame_length};
 use bytes::Bytes;
-use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::traits::{LogStore, SNAPSHOT_CHUNK_MAX, SnapshotSource, SnapshotStore};
+use holdfast_consensus::traits::{LogStore, SnapshotStore};
 use holdfast_consensus::{ClusterId, LogId, MemberId, Membership};
 use holdfast_log::disk::Disk;
 use holdfast_log::restore::restored_index;
@@ -26,20 +25,6 @@ pub struct RestoredIdentity {
     pub state_epoch: u64,
 }
 
-/// Reads an image frame by frame.
-pub struct Frames<R> {
-    image: R,
-    /// The unread part of the current frame.
-    rest: Bytes,
-}
-
-impl<R: Read + Send + 'static> Frames<R> {
-    /// Reads `image` from its start.
-    pub const fn new(image: R) -> Self {
-        Self { image, rest: Bytes::new() }
-    }
-}
-
 /// Reads one frame, or `None` at the end of the input.
 pub(super) fn next_frame(image: &mut impl Read) -> Result<Option<Bytes>, BackupError> {
     let truncated = || BackupError::Image("it is truncated, or has extra bytes".to_owned());
@@ -56,33 +41,8 @@ pub(super) fn next_frame(image: &mut impl Read) -> Result<Option<Bytes>, BackupE
     Ok(Some(frame.into()))
 }
 
-impl<R: Read + Send + 'static> SnapshotSource for Frames<R> {
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreFault> {
-        if self.rest.is_empty() {
-            let frame =
-                next_frame(&mut self.image).map_err(|e| StoreFault::Snapshot(e.to_string()))?;
-            self.rest = frame.unwrap_or_default();
-        }
-        Ok(split_chunk(&mut self.rest, SNAPSHOT_CHUNK_MAX))
-    }
-}
-
-/// Bootstraps a cluster of one member from the state of a metadata group, in an empty data directory. Other nodes
-/// can then join it. After an error, discard what it wrote. [`restore`](super::restore) also handles streams.
-///
-/// # Errors
-/// [`BackupError`].
-pub fn found<D: Disk>(
-    disk: D,
-    options: &HomeOptions,
-    identity: RestoredIdentity,
-    mut image: impl SnapshotSource,
-) -> Result<Header, BackupError> {
-    let first = image.next_chunk()?.unwrap_or_default();
-    bootstrap(disk, 0, options, identity, first, || Ok(image.next_chunk()?))
-}
-
-/// Like [`found`], for any group. `first` is the header frame, and `rest` returns the frames that follow it.
+/// Bootstraps a group of one member from a state, in an empty data directory. Other nodes can then join it. `first` is
+/// the header frame, and `rest` returns the frames that follow it. After an error, discard what it wrote.
 pub(super) fn bootstrap<D: Disk>(
     disk: D,
     group: u64,
@@ -149,15 +109,15 @@ fn restored_header(
 mod tests {
     use super::*;
     use crate::{Metastore, StoreOptions};
-    use holdfast_consensus::traits::StateMachine;
+    use holdfast_consensus::traits::{SnapshotSource, StateMachine};
     use holdfast_log::{LogOptions, MemDisk};
 
-    fn bootstrap_from(image: &[u8]) -> Result<Header, BackupError> {
+    fn bootstrap_from(mut image: &[u8]) -> Result<Header, BackupError> {
         let fresh_member = MemberId(7);
         let options = HomeOptions { name: "n1".into(), fresh_member, log: LogOptions::default() };
         let identity = RestoredIdentity { cluster: ClusterId(2), epoch: 3, state_epoch: 4 };
-        let frames = Frames::new(std::io::Cursor::new(image.to_vec()));
-        found(MemDisk::new(), &options, identity, frames)
+        let first = next_frame(&mut image)?.unwrap_or_default();
+        bootstrap(MemDisk::new(), 0, &options, identity, first, || next_frame(&mut image))
     }
 
     #[test]

@@ -43,24 +43,11 @@ pub struct LastState<D: Disk> {
 
 /// Opens the directory as a node would, and applies every entry of its log, committed or not. Any of them may have
 /// been acknowledged, and there is no quorum left to ask. With `force`, this also opens a member that is fenced or
-/// has corrupt entries that no peer can repair.
+/// has corrupt entries that no peer can repair. `disk` is the directory of `group`, which runs a [`Metastore`].
 ///
 /// # Errors
 /// [`BackupError`]. The directory changes as it would at the start of a member that is not fenced. An
 /// [`Overlay`](holdfast_log::Overlay) prevents that.
-pub fn last_state<D: Disk>(
-    disk: D,
-    options: &HomeOptions,
-    settings: StoreSettings,
-    force: bool,
-) -> Result<LastState<D>, BackupError> {
-    last_state_of(disk, 0, options, settings, force)
-}
-
-/// Like [`last_state`], for any group that runs a [`Metastore`]. `disk` is the directory of that group.
-///
-/// # Errors
-/// As [`last_state`].
 pub fn last_state_of<D: Disk>(
     disk: D,
     group: u64,

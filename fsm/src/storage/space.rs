@@ -454,9 +454,8 @@ impl<D: Disk> Space<D> {
         let snapshot =
             (snapshot_bytes(reserved) + 1).next_multiple_of(least.next_power_of_two().div_ceil(4));
         let snapshot = if holds_least { 0 } else { snapshot };
-        let spare = self
-            .snapshots()
-            .map_or(Ok(()), |files| files.reserve_space_leaving(snapshot, room, withheld));
+        let spare =
+            self.snapshots().map_or(Ok(()), |files| files.reserve_space(snapshot, room, withheld));
         required.and(spare)?;
         if *room < least / 4 {
             return Err(io::Error::new(
@@ -523,7 +522,7 @@ mod tests {
         let disk = MemDisk::new();
         let (log, mut space) = open(&disk);
         disk.make_dir("store").expect("the disk works");
-        log.snapshots().reserve_space(1 << 20, &mut (2 << 20)).expect("there is space");
+        log.snapshots().reserve_space(1 << 20, &mut (2 << 20), 0).expect("there is space");
         space.count(0).expect("the disk works");
         space.sizes.state = 3 << 20;
         space.shares.set_aside = 3 << 20;

@@ -195,19 +195,9 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Holds the space for two snapshots of this size, and deducts what that takes from `room`.
+    /// It leaves `withheld` bytes of the room free. A snapshot may still use them.
     #[doc(hidden)]
-    pub fn reserve_space(&self, bytes: u64, room: &mut u64) -> io::Result<()> {
-        self.reserve_space_leaving(bytes, room, 0)
-    }
-
-    /// Like [`Self::reserve_space`], but it leaves `withheld` bytes of the room free. A snapshot may still use them.
-    #[doc(hidden)]
-    pub fn reserve_space_leaving(
-        &self,
-        bytes: u64,
-        room: &mut u64,
-        withheld: u64,
-    ) -> io::Result<()> {
+    pub fn reserve_space(&self, bytes: u64, room: &mut u64, withheld: u64) -> io::Result<()> {
         let mut space = self.space();
         space.reserved = Some((bytes, *room));
         let withheld = withheld.min(*room);

@@ -26,12 +26,6 @@ pub fn speaks_json() -> bool {
     process::global::<Json>().0.load(Ordering::Relaxed)
 }
 
-/// Returns the number of lines that this process failed to write.
-#[must_use]
-pub fn lost_lines() -> u64 {
-    LOST.load(Ordering::Relaxed)
-}
-
 /// Writes a line to standard error, with the program's name and in the log's format.
 pub fn say(what: impl fmt::Display) {
     let mut to = process::stderr();
@@ -150,17 +144,17 @@ mod tests {
 
     #[test]
     fn failed_writes_are_counted_and_ignored() {
-        let before = lost_lines();
+        let before = LOST.load(Ordering::Relaxed);
         write_line(&mut Full, "a line");
         let mut lines = Lines(Full);
         lines.write_all(b"another\n").expect("never fails");
         lines.flush().expect("never fails");
-        assert_eq!(lost_lines() - before, 2);
+        assert_eq!(LOST.load(Ordering::Relaxed) - before, 2);
         let mut written = Vec::new();
         write_line(&mut written, "a third");
         Lines(&mut written).write_all(b"a fourth\n").expect("never fails");
         assert_eq!(written, b"a third\na fourth\n");
-        assert_eq!(lost_lines() - before, 2);
+        assert_eq!(LOST.load(Ordering::Relaxed) - before, 2);
     }
     #[test]
     fn json_message_is_always_one_line() {

@@ -36,11 +36,6 @@ impl Caller {
         Self { who, grants: vec![Grant::ALL] }
     }
 
-    /// Returns an anonymous caller without any grants.
-    pub fn nobody() -> Self {
-        Self { who: Principal::Anybody, grants: Vec::new() }
-    }
-
     /// Returns the caller's name for the audit log and error messages.
     pub fn name(&self) -> String {
         match &self.who {

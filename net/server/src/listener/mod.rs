@@ -93,17 +93,6 @@ pub(super) struct Shared {
 
 impl Server {
     /// Serves `app` on at most `connections` concurrent connections, or fewer if the open file limit requires it.
-    #[must_use]
-    pub fn new(
-        listener: TcpListener,
-        app: Router,
-        metrics: Arc<Metrics>,
-        connections: usize,
-    ) -> Self {
-        Self::router_on(listener.into(), app, metrics, connections)
-    }
-
-    /// Like [`Server::new`], with a listener that may be simulated.
     #[doc(hidden)]
     #[must_use]
     pub fn router_on(
@@ -161,12 +150,6 @@ impl Server {
     }
 
     /// Serves the same API on another listener. Both listeners share one connection limit.
-    #[must_use]
-    pub fn beside(&self, listener: TcpListener) -> Self {
-        self.also_on(listener.into())
-    }
-
-    /// Like [`Server::beside`], with a listener that may be simulated.
     #[doc(hidden)]
     #[must_use]
     pub fn also_on(&self, listener: Listener) -> Self {
