@@ -6,7 +6,7 @@ use holdfast_consensus::conformance::{LogFactory, log_store, snapshot_store};
 use holdfast_consensus::{Index, MemberId};
 use holdfast_log::inspect::records;
 use holdfast_log::mem_disk::{LoseAll, Op};
-use holdfast_log::{Disk, DiskFile, Log, LogOptions, MappedDisk, MemDisk, Mode, Owner, RealDisk};
+use holdfast_log::{Disk, DiskFile, Log, LogOptions, MemDisk, Mode, Owner, RealDisk};
 use std::io;
 use std::path::PathBuf;
 
@@ -147,10 +147,4 @@ fn log_conforms_on_real_disk() {
 #[test]
 fn snapshots_conform_on_real_disk() {
     assert_eq!(snapshot_store(&mut OnDisk::new(RealDisk::open)), Ok(()));
-}
-
-#[test]
-fn log_conforms_on_mapped_disk() {
-    assert_eq!(log_store(&mut OnDisk::new(MappedDisk::create)), Ok(()));
-    assert_eq!(snapshot_store(&mut OnDisk::new(MappedDisk::create)), Ok(()));
 }

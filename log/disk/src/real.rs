@@ -8,7 +8,6 @@
 mod dir_id;
 mod inode;
 mod map;
-pub mod mapped;
 mod private;
 mod simulated;
 mod space;

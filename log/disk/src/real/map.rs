@@ -1,7 +1,6 @@
-//! The workspace's only unsafe code: read-only views of a mapped segment, and a writable map
-//! ([`Store`]) for benchmarks.
+//! The workspace's only unsafe code: read-only views of a mapped segment.
 //!
-//! Soundness depends on these rules, which callers of [`Map::view`] and [`Store::put`] must follow:
+//! Soundness depends on these rules, which callers of [`Map::view`] must follow:
 //!
 //! - A view covers only bytes that were verified since the file was opened and are never written
 //!   again. The writer writes only after the published length.
@@ -45,46 +44,6 @@ impl Map {
             return None;
         }
         Some(Bytes::from_owner(View { map: Arc::clone(&self.0), offset, len }))
-    }
-}
-
-/// A writable map of the start of a file. Writing to a page that the device cannot allocate or read
-/// kills the process.
-#[derive(Debug)]
-pub(crate) struct Store(MmapRaw);
-
-impl Store {
-    /// Maps the first `len` bytes, which must exist.
-    pub(crate) fn new(file: &File, len: usize) -> io::Result<Self> {
-        MmapOptions::new().len(len).map_raw(file).map(Self)
-    }
-
-    /// Length of the map in bytes.
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Writes bytes, which must be within the map.
-    #[expect(unsafe_code, reason = "a map is reached through a raw pointer")]
-    pub(crate) fn put(&mut self, offset: usize, data: &[u8]) {
-        let end = offset.checked_add(data.len());
-        assert!(end.is_some_and(|end| end <= self.0.len()), "a store lies inside its map");
-        // SAFETY: the range is within the map, which is writable and lives as long as `self`.
-        // `data` does not overlap it: this map hands out no references, and views of other maps
-        // cover only bytes that are never written again. `&mut self` excludes concurrent writes
-        // through this map, and a mapped file is never truncated.
-        unsafe {
-            std::ptr::copy_nonoverlapping(
-                data.as_ptr(),
-                self.0.as_mut_ptr().add(offset),
-                data.len(),
-            );
-        }
-    }
-
-    /// Makes what was stored in this range durable (`msync`).
-    pub(crate) fn flush(&self, range: std::ops::Range<usize>) -> io::Result<()> {
-        self.0.flush_range(range.start, range.len())
     }
 }
 

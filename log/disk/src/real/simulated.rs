@@ -100,14 +100,6 @@ impl RealFile {
     pub(super) const fn memory(file: MemFile) -> Self {
         Self(Backing::Memory(file))
     }
-
-    /// The file of the file system, unless the disk is simulated.
-    pub(super) fn as_system(&self) -> io::Result<&SystemFile> {
-        match &self.0 {
-            Backing::System(file) => Ok(file),
-            Backing::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
-        }
-    }
 }
 
 macro_rules! forward {
