@@ -27,6 +27,20 @@ fn readme_quotes_the_output_of_its_scenarios() {
     }
 }
 
+#[test]
+fn figure_colours_only_the_loss_and_its_cause_red() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("figure.svg");
+    run(&format!("scenario run stale-cursor --guard off --trace {}", file.display()));
+    let figure = std::fs::read_to_string(file).expect("the figure is written");
+    let red_rows = Vec::from_iter(figure.split("<rect class=\"bad\"").skip(1));
+    let first_lines = red_rows.iter().filter_map(|row| row.split("</text>").next());
+    let first_lines = Vec::from_iter(first_lines);
+    assert_eq!(first_lines.len(), 2, "{first_lines:#?}");
+    assert!(first_lines[0].contains("n1 decides to reset the cursor"), "{first_lines:#?}");
+    assert!(first_lines[1].contains("VIOLATED"), "{first_lines:#?}");
+}
+
 /// The names between back-ticks.
 fn quoted(text: &str) -> Vec<&str> {
     text.split('`').skip(1).step_by(2).collect()

@@ -5,7 +5,7 @@
 //! background, in light or dark colours.
 
 use super::svg::{escaped, lines_of};
-use super::{Decision, Item, Recording, Standing, What};
+use super::{Decision, Item, Recording, Standing, What, cause};
 use holdfast_consensus::event::RoleKind;
 
 /// Kind of the [`What::Life`] event for something that a broker reports.
@@ -65,6 +65,8 @@ pub(crate) fn is_marker(item: &Item, marker: &str) -> bool {
 fn rows(recording: &Recording) -> Vec<Row> {
     let items = &recording.items;
     let setup = items.iter().position(|item| is_marker(item, SETUP_DONE)).unwrap_or(0);
+    // Most unguarded deletions are correct, so only the one that loses data is red.
+    let cause_of_loss = cause::of_data_loss(recording);
     let mut nodes = vec![Standing::Down; recording.nodes.len()];
     let mut rows: Vec<Row> = Vec::new();
     for (n, item) in items.iter().take_while(|item| !is_marker(item, FINAL_CHECK)).enumerate() {
@@ -76,7 +78,7 @@ fn rows(recording: &Recording) -> Vec<Row> {
             _ if n < setup => continue,
             What::Guard(_, text) if text.contains(FROM_TRASH) => continue,
             What::Life { kind: BROKER, text } => (text, "plain"),
-            What::Guard(Decision::Destroys, text) => (text, "bad"),
+            What::Guard(_, text) if cause_of_loss == Some(n) => (text, "bad"),
             What::Guard(Decision::Keeps, text) => (text, "good"),
             What::Guard(_, text) => (text, "plain"),
             _ => continue,

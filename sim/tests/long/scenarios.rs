@@ -1,5 +1,6 @@
 //! Every scenario, with each cause and each mode of the guard.
 
+use crate::common::command;
 use crate::common::scenarios::{FOUR, assert_guard_prevents_the_four_losses, assert_kept, run};
 use holdfast_sim::broker::Mode;
 use holdfast_sim::scenario::{self, ALL, Cause, Scenario};
@@ -39,6 +40,24 @@ fn figures_of_the_four_losses_are_short_and_never_blame_the_guard() {
             assert!(rows(tone) > 0 && rows(absent) == 0, "{name} {mode:?}: {figure}");
             assert!(rows("rule") <= 16, "{name} {mode:?}: {figure}");
             assert!(!text::write(&trace).contains("guard destroys"), "{name} {mode:?}");
+        }
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the book's figures are files")]
+fn figures_in_the_book_are_current() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let fresh = directory.path().join("figure.svg");
+    for name in FOUR {
+        let unguarded = if name == "fresh-leader" { "local" } else { "off" };
+        for guard in [unguarded, "on"] {
+            let request = format!("scenario run {name} --guard {guard} --trace");
+            command::run(&format!("{request} {}", fresh.display()));
+            let path = format!("book/src/losses/{name}-{guard}.svg");
+            let committed = std::fs::read(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR")));
+            let is_current = committed.expect("a figure") == std::fs::read(&fresh).expect("a run");
+            assert!(is_current, "to update it, run: holdfast-sim {request} {path}");
         }
     }
 }
