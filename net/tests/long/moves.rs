@@ -262,6 +262,12 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
     disk::write(old.join("closed"), "4").expect("written");
     kept("shorter");
     assert!(disk::read(old.join("records")).is_ok());
+    // The new owner cannot count its records, but the operator must still choose a copy.
+    eventually("a choice", || {
+        let health = dev.run(&["health"]);
+        let text = String::from_utf8_lossy(&health.stdout);
+        text.contains("No copy of orders/0 is known to have all its records").then_some(())
+    });
     disk::write(old.join("closed"), "3").expect("written");
     eventually("the old copy goes to the trash", || (!disk::exists(&old)).then_some(()));
     assert_eq!(copies(dir.path(), &owner, "trash", "orders").len(), 1);

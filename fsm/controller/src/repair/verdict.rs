@@ -175,10 +175,10 @@ impl Basis<'_> {
     }
 }
 
-/// True if a copy was closed with more records than a later one has. A broker has then completed a move too early.
+/// True if a copy was closed with more records than a later one received. A broker has then completed a move too early.
 fn exceeds(copy: &PartitionCopy, later: &PartitionCopy) -> bool {
     let is_longer = copy.length.zip(later.length).is_some_and(|(own, theirs)| own > theirs);
-    is_longer && copy.has_moved && copy.placed < later.placed
+    (is_longer || copy.exceeds_handover) && copy.has_moved && copy.placed < later.placed
 }
 
 /// True if an opened copy has every record of another, because only ordinary moves lie between them.

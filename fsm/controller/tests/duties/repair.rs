@@ -129,6 +129,7 @@ fn verdict(plan: &Plan) -> String {
 #[test]
 fn a_copy_is_adopted_only_if_the_histories_prove_that_it_is_the_last_and_has_all_records() {
     let foreign = PartitionCopy { made_by: Some("other".into()), ..open(2, 20) };
+    let short = PartitionCopy { exceeds_handover: true, ..moved(leaving(1)) };
     for (copies, expected) in [
         (vec![open(1, 10)], ""),
         (vec![bare(1, 10)], ""),
@@ -145,6 +146,7 @@ fn a_copy_is_adopted_only_if_the_histories_prove_that_it_is_the_last_and_has_all
         (vec![sized(6, leaving(1)), open(2, 20)], "Adopt [n2@20 n1@10] {}"),
         (vec![moved(open(1, 10)), open(2, 20)], "Adopt [n2@20 n1@10] {}"),
         (vec![sized(6, moved(leaving(1))), open(2, 20)], "Conflict [n1@10 n2@20] {}"),
+        (vec![short, sized(9, open(2, 20))], "Conflict [n2@20 n1@10] {}"),
         (vec![moved(leaving(1)), forced(open(2, 20))], "Lost [n2@20 n1@10] {}"),
         (vec![open(1, 10), open(2, 20)], "Conflict [n2@20 n1@10] {}"),
         (vec![open(1, 10), arriving(2, 20, 10)], ""),

@@ -10,11 +10,11 @@ use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 use holdfast_disk::MemDisk;
-use holdfast_disk::mem_disk::Op;
+use holdfast_disk::mem_disk::{LoseAll, Op};
 use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, RuntimeStatus, Verdict};
-use holdfast_partitions::keeper::{Event, Host, Reconciler};
+use holdfast_partitions::keeper::{Event, Host, Reconciler, Wanted};
 use holdfast_partitions::metadata::{
     Deletion, Evidence, Metadata, Placement, StateId, Trust, Unreadable,
 };
@@ -307,21 +307,23 @@ fn reconciler_removes_only_verified_deletions() {
     assert_eq!(kept(&reconciler, 0), ["live"]);
 }
 
-#[test]
-fn moved_copy_is_removed_once_closed_and_transferred() {
-    let placement = |length, forced_at| Placement {
-        stamp: Stamp { incarnation: 8, ..copy(0).placed },
+/// A state in which the move `incarnation` has taken the partition to another node.
+fn moved_at(incarnation: u64, length: u64, forced_at: Option<u64>) -> Fixed {
+    let placement = Placement {
+        stamp: Stamp { incarnation, ..copy(0).placed },
         topic: copy(0).topic,
         partition: 0,
         owner: Owner { node: "n2".to_owned(), volume: VolumeId(2) },
         length,
         forced_at,
     };
-    let moved = |length, forced_at| {
-        let placement = placement(length, forced_at);
-        let live = vec![copy(0).topic, placement.stamp.clone()];
-        Fixed(Ok(Evidence { live, placement: Some(placement), ..empty() }))
-    };
+    let live = vec![copy(0).topic, placement.stamp.clone()];
+    Fixed(Ok(Evidence { live, placement: Some(placement), ..empty() }))
+}
+
+#[test]
+fn moved_copy_is_removed_once_closed_and_transferred() {
+    let moved = |length, forced_at| moved_at(8, length, forced_at);
     let sweep = |state: &Fixed, length| {
         let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
         storage.create(&copy(0)).unwrap();
@@ -344,6 +346,32 @@ fn moved_copy_is_removed_once_closed_and_transferred() {
     }
     let events = reconciler.host().events.take();
     assert_eq!(events[1..], ["trashed", "permitted by the leader", "reaped"], "{events:?}");
+}
+
+/// The first move lacks the sixth record. The second has ten, but the last five were appended by the second owner.
+#[test]
+fn later_move_does_not_end_the_quarantine_of_a_longer_copy() {
+    let mut disk = MemDisk::new();
+    let mut sweep_after_restart = |state: Fixed| {
+        disk = disk.crash(&mut LoseAll);
+        let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+        storage.create(&copy(0)).unwrap();
+        let length = Cell::new(Some(6));
+        let host = Node { leader: Some(state.clone()), length, ..Node::default() };
+        Reconciler::new(storage, state, host).sweep(1).unwrap().kept
+    };
+    let quarantined = [(Place::of(&copy(0)), Keep::Shorter { reported: 5, mine: 6 })];
+    assert_eq!(sweep_after_restart(moved_at(8, 5, None)), quarantined);
+    assert_eq!(sweep_after_restart(moved_at(9, 10, None)), quarantined);
+
+    // A repair continues from the copy, which may then grow and move as any other.
+    let storage = PartitionStorage::open(disk, CLUSTER, "n1", DISK).unwrap();
+    let reconciler = Reconciler::new(storage, Fixed(Ok(empty())), Node::default());
+    let chosen = CopyStamp { placed: Stamp { incarnation: 10, ..copy(0).placed }, ..copy(0) };
+    let wanted = vec![Wanted { copy: chosen.clone(), length: Some(0) }];
+    reconciler.provide(wanted, 0, &|_| copy(0), &|_| true).unwrap();
+    assert_eq!(reconciler.host().events.take(), ["put back"]);
+    assert_eq!(reconciler.plane().check_handover(&chosen, 7), Ok(()));
 }
 
 #[test]

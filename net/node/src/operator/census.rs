@@ -85,6 +85,11 @@ impl Lister {
         let closed_at = recorded_length(&directory);
         let storage = self.partitions.plane();
         let is_unused = storage.is_unused(&Place::of(stamp));
+        let exceeds_handover = match closed_at.map(|length| storage.check_handover(stamp, length)) {
+            Some(Err(Keep::Disk(why))) => return Err(PlaneError::Disk(why)),
+            Some(Err(_)) => true,
+            Some(Ok(())) | None => false,
+        };
         Ok(PartitionCopy {
             node: self.node.config.name.clone(),
             topic: stamp.topic.name.clone(),
@@ -93,6 +98,7 @@ impl Lister {
             placed: age(&stamp.placed),
             length: is_unused.then_some(0).or(closed_at).or_else(|| self.count(stamp, &directory)),
             has_moved: closed_at.is_some(),
+            exceeds_handover,
             is_discarded: false,
             made_on: (stamp.volume != storage.volume().volume).then(|| stamp.volume.to_string()),
             made_by: (stamp.cluster() != storage.volume().cluster)
