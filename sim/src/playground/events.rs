@@ -1,7 +1,8 @@
 //! Turns frames and a trace into the ordered events that the page shows.
 
+use super::session::TICK;
 use super::{messages, sentences};
-use crate::trace::{Item, Recording, Source, What};
+use crate::trace::{Decision, Item, Recording, Source, What, cause};
 use crate::world::Frame;
 use holdfast_consensus::Micros;
 use serde_json::{Value, json};
@@ -55,9 +56,31 @@ fn of_item(recording: &Recording, position: usize) -> Option<Value> {
         (What::Cut { links }, _) => json!({ "type": "cut", "links": links, "by": 1 }),
         (What::Uncut { links }, _) => json!({ "type": "cut", "links": links, "by": -1 }),
         (What::Life { kind: CAPTION, text }, _) => json!({ "type": "caption", "text": text }),
-        (What::Life { kind: kind @ (KEPT | LOST), text }, _) => verdict(*kind == LOST, text),
+        (What::Life { kind: KEPT, text }, _) => verdict(false, text),
+        (What::Life { kind: LOST, text }, _) => {
+            let mut event = verdict(true, text);
+            if let Some(cause) = cause_of_loss(recording, position) {
+                event["cause"] = json!(cause);
+            }
+            event
+        }
         _ => return None,
     })
+}
+
+/// Returns the sentence of the unguarded deletion since the previous count of the records. Free play learns only from
+/// that count which deletion was wrong, whereas a tour knows it in advance.
+fn cause_of_loss(recording: &Recording, verdict: usize) -> Option<String> {
+    let items = &recording.items;
+    if cause::after_setup(items).is_some() {
+        return None;
+    }
+    let previous_count = items[verdict].at.saturating_sub(TICK);
+    let position = (0..verdict)
+        .rev()
+        .take_while(|position| items[*position].at >= previous_count)
+        .find(|position| matches!(items[*position].what, What::Guard(Decision::Destroys, _)))?;
+    sentences::sentence(recording, position).map(|(_, text)| text)
 }
 
 fn note(recording: &Recording, position: usize) -> Option<Value> {

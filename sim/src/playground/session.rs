@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// The interval at which a membership change is advanced and the records are counted.
-const TICK: Micros = 100_000;
+pub(super) const TICK: Micros = 100_000;
 /// The extra time of a delayed message.
 const DELAY: Micros = 100_000;
 /// The records of one `produce`.

@@ -87,6 +87,9 @@ fn lose_data() {
     assert_eq!(player.page.evaluate("q('#verdict').className"), "good");
     player.page.click("#guard");
     player.page.wait_for("q('#verdict').textContent === '10 acknowledged records are lost.'");
+    let blamed =
+        "[q('#notes .bad').innerText.includes('decides to remove'), q('.at-fault').dataset.node]";
+    assert_eq!(player.page.evaluate(blamed), serde_json::json!([true, "n2"]));
     for (screen, width, height) in [("laptop", 1280, 760), ("phone", 360, 1500)] {
         player.page.resize(width, height);
         player.page.wait_for(&format!("innerWidth === {width}"));

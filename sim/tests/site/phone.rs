@@ -61,6 +61,23 @@ fn the_result_of_a_read_is_in_view_and_covers_no_button() {
     assert_eq!(hidden, json!([]));
 }
 
+/// The log of n1 ends before the hidden entries, and that of n2 fills its row.
+#[test]
+fn a_narrow_log_marks_only_entries_that_it_has_and_shows_the_next_index() {
+    let mut reader = Player::visit(&site(), "tours/index.html");
+    reader.page.resize(WIDTH, HEIGHT);
+    reader.page.wait_for(&format!("q('.row') !== null && innerWidth === {WIDTH}"));
+    reader.show("stale-cursor/off", 4);
+    let drawn = reader.page.evaluate(
+        "draw(tour.timeline, tour.steps[3].count, tour.steps[3].at, { hasBroker: true });
+         const right = selector => q(selector).getBoundingClientRect().right;
+         const gaps = node => document.querySelectorAll(`.row[data-node=${node}] .gap`).length;
+         [gaps('n1'), gaps('n2'), right('.row[data-node=n2] .bars b:last-child') <= right('#logs')]",
+    );
+    reader.page.screenshot("site-logs-phone.png");
+    assert_eq!(drawn, json!([1, 2, true]));
+}
+
 #[test]
 fn the_figures_of_the_losses_keep_their_size() {
     let mut reader = Player::visit(&site(), "scenarios.html");

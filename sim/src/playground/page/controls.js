@@ -64,6 +64,18 @@ function buildControls(nodes, select, act) {
   for (const id of ["key", "value"]) $(id).addEventListener("keydown", event => { if (event.key === "Enter") $("put").click(); });
 }
 
+const formFields = () => [...$("actions").querySelectorAll("input, select")];
+const moreActions = () => $("actions").querySelector("details");
+
+function readForm() {
+  return { values: Object.fromEntries(formFields().map(field => [field.id, field.value])), isOpen: moreActions().open };
+}
+
+function fillForm({ values, isOpen }) {
+  for (const field of formFields()) field.value = values[field.id];
+  moreActions().open = isOpen;
+}
+
 function updateControls(state, nodes, selected) {
   const hasCuts = nodes.some((_, other) => isCut(state, selected, other) || isCut(state, other, selected));
   const facts = { hasCuts, isFull: state.full.has(selected), hasTimer: Boolean(state.timers[selected]) };

@@ -73,10 +73,10 @@ async function replaceSession(plan, label, running) {
 function keepSession() {
   if (!play.timeline) return true;
   const { plan, seen, time, running, selected } = play;
-  return storeSession({ plan: { ...plan, until: seen }, time, running, selected, speed: $("speed").value }) || !plan.moves.length;
+  return storeSession({ plan: { ...plan, until: seen }, time, running, selected, speed: $("speed").value, form: readForm() }) || !plan.moves.length;
 }
 
-async function resume({ plan, time, running, selected, speed }) {
+async function resume({ plan, time, running, selected, speed, form }) {
   $("loaded").textContent = "Restoring the session";
   try {
     await begin(plan);
@@ -86,6 +86,7 @@ async function resume({ plan, time, running, selected, speed }) {
   }
   Object.assign(play, { time: Math.min(time, play.until), running, selected });
   $("speed").value = speed;
+  fillForm(form);
 }
 
 const newPlan = () => ({ seed: 1, guard: $("guard").checked ? "on" : "off", moves: [], until: 0 });

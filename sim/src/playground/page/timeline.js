@@ -58,6 +58,12 @@ class Timeline {
   }
 }
 
+// Marks a node's mistake, and remembers the applied index of the state that has led to it.
+function blame(state, note) {
+  note.tone = "bad";
+  state.misled.set(note.node, note.applied);
+}
+
 const APPLY = {
   look(state, { type, at, node, timer, ...changes }) {
     if (timer !== undefined) state.timers[node] = timer === null ? null : at + timer * 1000;
@@ -76,14 +82,16 @@ const APPLY = {
   },
   verdict(state, event) {
     state.verdict = event;
+    const cause = state.notes.findLast(note => note.text === event.cause);
+    if (cause) blame(state, cause);
   },
   note(state, event) {
     if (event.full === true) state.full.add(event.node);
     if (event.full === false) state.full.delete(event.node);
     const last = state.notes.at(-1);
     if (last?.text === event.text) last.times += 1; else state.notes.push({ ...event, times: 1 });
+    const note = Object.assign(state.notes.at(-1), { lastAt: event.at, applied: state.looks[event.node]?.applied });
     if (state.notes.length > KEPT_NOTES) state.omittedNotes += state.notes.shift().times;
-    // The applied index of the state that has led the node into a mistake.
-    if (event.tone === "bad") state.misled.set(event.node, state.looks[event.node]?.applied);
+    if (event.tone === "bad") blame(state, note);
   },
 };

@@ -21,9 +21,12 @@ function columnsOf(looks, count) {
 const brief = text => text.startsWith("put ") ? text.slice(4).replace("=", "=\u200b")
   : text.replace(/^(create|delete) topic /, "$1 ").replace(/:.*/, "").replace(/^((assign|attach) \S+).*/, "$1");
 
-function drawEntry(look, index, isAfterGap) {
-  const [, term, text] = look.log.find(entry => entry[0] === index) ?? [], gap = isAfterGap ? "gap" : "";
-  if (index > (look.log.at(-1)?.[0] ?? 0)) return make("div", { class: gap });
+// `previous` is the index in the column before this one.
+function drawEntry(look, index, previous) {
+  const [, term, text] = look.log.find(entry => entry[0] === index) ?? [];
+  const last = look.log.at(-1)?.[0] ?? 0;
+  const gap = Math.min(index - 1, last) > previous ? "gap" : "";
+  if (index > last) return make("div", { class: gap });
   if (text === undefined || index < look.first) return make("div", { class: `entry omitted ${gap}` }, make("small", {}, make("b", {}, String(index))), index < look.first ? "in snapshot" : "\u2026");
   const isCorrupt = look.corrupt.includes(index), isCommitted = index <= look.commit;
   const style = `entry term${term % 6} ${gap} ${index > look.durable ? "volatile" : ""} ${isCorrupt ? "corrupt" : ""} ${isCommitted ? "committed" : ""}`;
@@ -45,14 +48,15 @@ function drawLog(look, columns, tracked, hasBroker) {
   });
   const mark = (index, symbol) => {
     const element = make("b", {}, symbol);
-    element.style.left = width(index - 1) + CELL / 2 - 6 + "px";
+    // The index after the last column may have no room for a column of its own.
+    element.style.left = `min(${width(index - 1) + CELL / 2 - 6}px, 100% - 10px)`;
     return columns.includes(index) || index === columns.at(-1) + 1 ? element : [];
   };
   const marks = tracked.flatMap(([, match, next]) => [mark(match, "\u25b2"), mark(next, "\u25b3")].flat());
   const figures = shown.filter(([name]) => look[name] !== null).map(([name, label]) => make("span", {}, make("i", { class: "key " + name }), `${label} ${look[name]}`));
   if (look.snapshot) figures.push(make("span", {}, `snapshot through ${look.snapshot}`));
   figures.push(...tracked.map(([leader, match, next]) => make("b", { class: "progress" }, `${leader}: \u25b2 match ${match}, \u25b3 next ${next}`)));
-  return [make("div", { class: "entries" }, ...columns.map((index, n) => drawEntry(look, index, index !== (columns[n - 1] ?? 0) + 1))),
+  return [make("div", { class: "entries" }, ...columns.map((index, n) => drawEntry(look, index, columns[n - 1] ?? 0))),
     make("div", { class: "bars" }, ...bars, ...marks), make("p", { class: "figures" }, ...figures)];
 }
 
@@ -92,7 +96,7 @@ function drawLogs(state, nodes, { selected, select, hasBroker }) {
 
 function drawNotes(state) {
   $("notes").replaceChildren(...state.notes.toReversed().map(note => make("li", { class: note.tone },
-    make("time", {}, seconds(note.at)), make("span", {}, note.text + (note.times > 1 ? ` (${note.times} times)` : "")))));
+    make("time", {}, seconds(note.at)), make("span", {}, note.text + (note.times > 1 ? ` (${note.times} times, until ${seconds(note.lastAt)})` : "")))));
   const omitted = state.omittedNotes;
   if (omitted) $("notes").append(make("li", { class: "quiet" }, `and ${omitted} earlier ${omitted === 1 ? "event" : "events"}`));
   const latest = state.notes.findLast(note => note.tone !== "quiet");
