@@ -114,6 +114,7 @@ impl Basis<'_> {
     fn explains(&self, copy: &PartitionCopy) -> bool {
         let is_of_ordinary_move = copy.placed.epoch == self.epoch
             && self.forced_at <= Some(copy.number())
+            && !copy.exceeds_handover
             && !self.served.is_some_and(|served| exceeds(copy, served));
         copy.placed != self.placed && (is_of_ordinary_move || self.settled.contains(&copy.number()))
     }

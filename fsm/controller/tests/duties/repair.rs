@@ -183,12 +183,20 @@ fn the_metadata_and_the_census_decide_what_a_copy_means() {
         silence(case);
         case.census.running.insert(Owner { node: "n1".into(), ..owner(9) });
     };
+    let placed_in_this_epoch: fn(&mut Case) = |case| {
+        row(case).stamp.epoch = 2;
+        let holdings = case.census.holdings.get_mut(&owner(1)).expect("it has reported");
+        holdings.missing = [Age { epoch: 2, ..PLACED }].into();
+    };
     let renamed: fn(&mut Case) = |case| row(case).owner.node = "old".into();
     let earlier = [open(1, 10), in_epoch(0, moved(open(2, 8)))];
     let longer = [bare(1, 10), sized(6, moved(bare(2, 8)))];
     let rivals = [open(1, 10), sized(6, open(2, 20))];
+    let short = PartitionCopy { exceeds_handover: true, ..in_epoch(2, moved(open(3, 8))) };
+    let short_and_unserved = [short, in_epoch(2, open(2, 10))];
     type Change = fn(&mut Case);
-    let cases: [(&[_], Change, _, _); 8] = [
+    let cases: [(&[_], Change, _, _); 9] = [
+        (&short_and_unserved, placed_in_this_epoch, "Conflict [n2@10 n3@8] {}", true),
         (&earlier, |case| row(case).length = 0, "Conflict [n1@10 n2@8] {}", true),
         (&longer, |_| (), "Conflict [n2@8 n1@10] {}", true),
         (&longer, |case| row(case).forced_at = Some(10), "Conflict [n1@10 n2@8] {}", true),

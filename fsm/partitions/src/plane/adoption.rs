@@ -1,7 +1,7 @@
 //! Gives an existing copy the stamp of another placement or cluster. This destroys no record, and needs no permit.
 
 use super::files::{self, Checksummed};
-use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, handover_file, stamp_file};
+use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::{PartitionStorage, Place, disk};
 use crate::guard::Keep;
 use crate::stamp::{CopyStamp, Stamp, is_related};
@@ -65,10 +65,9 @@ impl<D: Disk> PartitionStorage<D> {
                 self.forget(&from.to_string());
                 self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)?;
             }
-            for file in [handover_file(&to), format!("{to}/{CLOSED_FILE}")] {
-                if reopens && exists(&file)? {
-                    self.disk.unlink(&file).and_then(|()| self.disk.sync_dir(&to)).map_err(disk)?;
-                }
+            let closed = format!("{to}/{CLOSED_FILE}");
+            if reopens && exists(&closed)? {
+                self.disk.unlink(&closed).and_then(|()| self.disk.sync_dir(&to)).map_err(disk)?;
             }
             self.restamp_cursors(new)?;
             self.replace(&to, &stamp_file(&to), &new.encode().map_err(disk)?).map_err(disk)?;

@@ -7,7 +7,7 @@
 //! | `history/TOPIC-N-PLACEMENT` | whether a copy was opened for clients, the placement that it came from or may have moved to, its last forced move, and the state epoch; absent for a first placement that never moved |
 //! | `topics/PLACE/stamp` | the volume, topic, partition and placement; written before the first record, in the same directory as the records |
 //! | `topics/PLACE/closed` | the record count as text; written by the broker after its last write |
-//! | `topics/PLACE/short-handover` | the record count that the next owner reported; only if that is below `closed` |
+//! | `topics/PLACE/short-handover` | the placement, and the record count that the next owner reported; only if that is below `closed` |
 //! | `topics/PLACE/in-use` | empty; written by an embedded broker's node before it accepts the first record |
 //! | `topics/PLACE/cursor-CHILD` | the attachment, the parent and the next record |
 //! | `trash/PLACE`, `trash/PLACE.reason` | a deleted directory, and the claim, proof, count and content recorded for it |

@@ -375,6 +375,35 @@ fn later_move_does_not_end_the_quarantine_of_a_longer_copy() {
 }
 
 #[test]
+fn quarantine_of_a_longer_copy_outlasts_a_full_disk_and_the_trash() {
+    let disk = MemDisk::new();
+    let open = || PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+    let later = moved_at(9, 10, None);
+    let host =
+        || Node { leader: Some(later.clone()), length: Cell::new(Some(6)), ..Node::default() };
+    let metadata = Changing(RefCell::new(moved_at(8, 5, None)));
+    let reconciler = Reconciler::new(open(), &metadata, host());
+    let place = reconciler.plane().create(&copy(0)).unwrap();
+    let quarantined = [(place, Keep::Shorter { reported: 5, mine: 6 })];
+    disk.set_budget(Some(disk.used()));
+    assert_eq!(reconciler.sweep(1).unwrap().kept, quarantined);
+    assert_eq!(reconciler.host().events.take(), ["failed"]);
+    disk.set_budget(None);
+    metadata.becomes(later.0.clone().unwrap());
+    assert_eq!(reconciler.sweep(1).unwrap().kept, quarantined);
+
+    // The previous release ignores the record.
+    let claim = Claim::MovedAway { copy: copy(0), length: 6 };
+    let ask = |question: Bytes| leader(&later, &question);
+    let permit = Guard::new().ask_leader(claim, &later, status, 1, ask).unwrap();
+    reconciler.plane().trash_moved(permit, &later, || Ok(6)).unwrap();
+    let restarted = Reconciler::new(open(), &metadata, host());
+    for now in [0, 10, 20] {
+        assert_eq!(restarted.look_through_trash(now, 10), Ok(1), "{now}");
+    }
+}
+
+#[test]
 fn discard_note_expires_from_trash() {
     let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
     let (topic, state) = (copy(0).topic, deleted(&copy(0).topic));
