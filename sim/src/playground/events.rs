@@ -76,11 +76,12 @@ fn cause_of_loss(recording: &Recording, verdict: usize) -> Option<String> {
         return None;
     }
     let previous_count = items[verdict].at.saturating_sub(TICK);
-    let position = (0..verdict)
+    (0..verdict)
         .rev()
         .take_while(|position| items[*position].at >= previous_count)
-        .find(|position| matches!(items[*position].what, What::Guard(Decision::Destroys, _)))?;
-    sentences::sentence(recording, position).map(|(_, text)| text)
+        .filter(|position| matches!(items[*position].what, What::Guard(Decision::Destroys, _)))
+        .find_map(|position| sentences::sentence(recording, position))
+        .map(|(_, text)| text)
 }
 
 fn note(recording: &Recording, position: usize) -> Option<Value> {

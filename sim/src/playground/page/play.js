@@ -86,7 +86,7 @@ async function resume({ plan, time, running, selected, speed, form }) {
   }
   Object.assign(play, { time: Math.min(time, play.until), running, selected });
   $("speed").value = speed;
-  fillForm(form);
+  if (form) fillForm(form);
 }
 
 const newPlan = () => ({ seed: 1, guard: $("guard").checked ? "on" : "off", moves: [], until: 0 });
