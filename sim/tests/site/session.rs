@@ -7,7 +7,7 @@ fn a_reload_keeps_the_session() {
     const STATE: &str = "q('.row') && [q('#time').value, q('#logs').innerText, q('#run').innerText, q('#guard').checked, play.selected, q('#key').value, q('#actions details').open]";
     let mut player = Player::start();
     player.page.click("#guard");
-    player.page.click("#actions summary");
+    player.page.evaluate("q('#actions summary').click()");
     player.enter("key", "shape");
     player.act("n2", "put");
     player.run_until_told("is committed at index 3");
