@@ -34,10 +34,13 @@ fn each_cause_loses_records_only_with_its_fault() {
 fn figures_of_the_four_losses_are_short_and_never_blame_the_guard() {
     for name in FOUR {
         for (mode, tone, absent) in [(Mode::Off, "bad", "good"), (Mode::On, "good", "bad")] {
-            let trace = scenario::run(scenario::named(name).expect("listed"), mode, 0, true).trace;
+            let report = scenario::run(scenario::named(name).expect("listed"), mode, 0, true);
+            let mut trace = report.trace;
+            trace.conclude(report.violation.as_ref());
             let figure = svg::write(&trace);
             let rows = |class: &str| figure.matches(&format!("class=\"{class}\"")).count();
             assert!(rows(tone) > 0 && rows(absent) == 0, "{name} {mode:?}: {figure}");
+            assert!(mode == Mode::On || rows("bad") == 2, "{name}: {figure}");
             assert!(rows("rule") <= 16, "{name} {mode:?}: {figure}");
             assert!(!text::write(&trace).contains("guard destroys"), "{name} {mode:?}");
         }
