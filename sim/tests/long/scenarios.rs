@@ -35,8 +35,9 @@ fn figures_of_the_four_losses_are_short_and_never_blame_the_guard() {
     for name in FOUR {
         for (mode, tone, absent) in [(Mode::Off, "bad", "good"), (Mode::On, "good", "bad")] {
             let report = scenario::run(scenario::named(name).expect("listed"), mode, 0, true);
+            let violation = report.broken();
             let mut trace = report.trace;
-            trace.conclude(report.violation.as_ref());
+            trace.conclude(violation.as_ref());
             let figure = svg::write(&trace);
             let rows = |class: &str| figure.matches(&format!("class=\"{class}\"")).count();
             assert!(rows(tone) > 0 && rows(absent) == 0, "{name} {mode:?}: {figure}");
