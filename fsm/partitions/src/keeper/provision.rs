@@ -202,16 +202,19 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// owner afterwards. So once it has moved away and is closed, it gets the current epoch, and the usual rules apply.
     fn release_inherited(&self, copy: &CopyStamp, epoch: u64) -> Result<(), Keep> {
         let row = self.metadata.evidence(&Claim::CopyGone(copy.clone()))?.placement;
-        let has_moved = row.is_some_and(|it| {
+        let later = row.filter(|it| {
             it.topic == copy.topic
                 && it.stamp.epoch == epoch
                 && it.forced_at <= Some(copy.placed.incarnation)
         });
-        if !has_moved || self.host.length(&Place::of(copy)).is_none() {
+        let Some(row) = later else { return Ok(()) };
+        let place = Place::of(copy);
+        self.record_handover(copy, &place, &row);
+        if self.host.length(&place).is_none() {
             return Ok(());
         }
         let mut current = copy.clone();
         current.placed.epoch = epoch;
-        self.storage.adopt(&Place::of(copy), [copy, &current], false)
+        self.storage.adopt(&place, [copy, &current], false)
     }
 }

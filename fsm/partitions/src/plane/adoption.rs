@@ -1,7 +1,7 @@
 //! Gives an existing copy the stamp of another placement or cluster. This destroys no record, and needs no permit.
 
 use super::files::{self, Checksummed};
-use super::layout::{CLOSED_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
+use super::layout::{CLOSED_FILE, HANDOVER_FILE, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::{PartitionStorage, Place, disk};
 use crate::guard::Keep;
 use crate::stamp::{CopyStamp, Stamp, is_related};
@@ -24,8 +24,9 @@ impl<D: Disk> PartitionStorage<D> {
     /// True if the broker's files in a copy, which may be in the trash, are certainly all empty.
     #[doc(hidden)]
     pub fn is_unused(&self, place: &Place) -> bool {
-        let is_own =
-            |name: &str| ["stamp", CLOSED_FILE].contains(&name) || name.starts_with("cursor-");
+        let is_own = |name: &str| {
+            ["stamp", CLOSED_FILE, HANDOVER_FILE].contains(&name) || name.starts_with("cursor-")
+        };
         let is_empty = |path: String| {
             matches!(self.disk.open(&path, Mode::Read).and_then(|it| it.len()), Ok(0))
         };

@@ -1,9 +1,10 @@
-//! Remembers that a move reported fewer records than its source has.
+//! Remembers how many records the later owners of a partition started with.
 //!
 //! The metadata has only the length of the latest move, which includes the records that later owners appended. So
-//! the next move would hide the missing records, and the guard would let their only copy go.
+//! if a broker completes a move too early, the next move would hide the missing records, and the guard would let their
+//! only copy go.
 //!
-//! Invariant: once a copy is found to be longer than its handover, no later move makes it removable.
+//! Invariant: a copy is not removable if it is longer than any later placement that a sweep has seen.
 
 use super::files::{self, Checksummed};
 use super::layout::handover_file;
@@ -19,7 +20,7 @@ use std::sync::{MutexGuard, PoisonError};
 struct Handover {
     /// The incarnation of the copy's placement. If a repair gives the directory another one, the file no longer applies.
     placed: u64,
-    /// The number of records that the next owner reported.
+    /// The lowest number of records that a later owner reported.
     reported: u64,
 }
 
@@ -29,35 +30,46 @@ impl Checksummed for Handover {
 }
 
 impl<D: Disk> PartitionStorage<D> {
-    /// Records that the next owner of a copy's partition started with only `reported` records. After an error, the
-    /// record is only in memory, and the next call tries again.
-    pub(crate) fn record_short_handover(
+    /// Records that a later owner of a copy's partition started with `reported` records. The copy was `closed_at` this
+    /// length, unless its broker may still write to it. After an error, the record is only in memory, and the next
+    /// call tries again.
+    pub(crate) fn record_handover(
         &self,
         copy: &CopyStamp,
         reported: u64,
+        closed_at: Option<u64>,
     ) -> Result<(), Keep> {
         let place = Place::of(copy);
-        let is_pending = self.pending_handovers().contains_key(&place);
-        if !is_pending && self.stored_handover(copy)?.is_some() {
-            return Ok(());
+        let pending = self.pending_handovers().get(&place).copied();
+        let reported = pending.map_or(reported, |pending| pending.min(reported));
+        if closed_at.is_none_or(|length| reported < length) {
+            self.pending_handovers().insert(place.clone(), reported);
+            let stored = self.stored_handover(copy)?;
+            let lowest = stored.map_or(reported, |stored| stored.min(reported));
+            // After a failed sync, the file can be read although it is not durable.
+            if pending.is_some() || stored != Some(lowest) {
+                self.store_handover(copy, lowest)?;
+            }
         }
-        self.pending_handovers().insert(place.clone(), reported);
+        self.pending_handovers().remove(&place);
+        Ok(())
+    }
+
+    fn store_handover(&self, copy: &CopyStamp, reported: u64) -> Result<(), Keep> {
         let handover = Handover { placed: copy.placed.incarnation, reported };
         let bytes = handover.encode().map_err(disk)?;
-        let dir = place.dir();
+        let dir = Place::of(copy).dir();
         self.locked(&copy.topic.name, || {
             self.same_stamp(&dir, copy)?;
             self.replace(&dir, &handover_file(&dir), &bytes).map_err(disk)
-        })?;
-        self.pending_handovers().remove(&place);
-        Ok(())
+        })
     }
 
     /// Checks a copy that was closed with `length` records against its recorded handover, if it has one.
     #[doc(hidden)]
     pub fn check_handover(&self, copy: &CopyStamp, length: u64) -> Result<(), Keep> {
         let pending = self.pending_handovers().get(&Place::of(copy)).copied();
-        match pending.or(self.stored_handover(copy)?) {
+        match pending.into_iter().chain(self.stored_handover(copy)?).min() {
             Some(reported) if reported < length => Err(Keep::Shorter { reported, mine: length }),
             _ => Ok(()),
         }

@@ -9,8 +9,8 @@ use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::{Confirmation, Outcome};
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
-use holdfast_disk::MemDisk;
 use holdfast_disk::mem_disk::{LoseAll, Op};
+use holdfast_disk::{Disk, MemDisk};
 use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, RuntimeStatus, Verdict};
@@ -372,6 +372,73 @@ fn later_move_does_not_end_the_quarantine_of_a_longer_copy() {
     reconciler.provide(wanted, 0, &|_| copy(0), &|_| true).unwrap();
     assert_eq!(reconciler.host().events.take(), ["put back"]);
     assert_eq!(reconciler.plane().check_handover(&chosen, 7), Ok(()));
+}
+
+/// The broker of the source is down during both moves, and closes its copy with six records afterwards.
+#[test]
+fn copy_that_is_closed_late_is_compared_with_each_move() {
+    let kept_after = |reported: &[u64]| {
+        let mut disk = MemDisk::new();
+        let mut sweep_after_restart = |state: Fixed, length| {
+            disk = disk.crash(&mut LoseAll);
+            let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+            let place = storage.create(&copy(0)).unwrap();
+            assert!(storage.is_unused(&place), "the node's own files are not records");
+            let length = Cell::new(length);
+            let host = Node { leader: Some(state.clone()), length, ..Node::default() };
+            let sweep = Reconciler::new(storage, state, host).sweep(1).unwrap();
+            sweep.kept.first().map(|(_, keep)| keep.clone())
+        };
+        for (incarnation, length) in (8..).zip(reported) {
+            let kept = sweep_after_restart(moved_at(incarnation, *length, None), None);
+            assert_eq!(kept, Some(Keep::InUse));
+        }
+        sweep_after_restart(moved_at(20, 10, None), Some(6))
+    };
+    let quarantined = Some(Keep::Shorter { reported: 5, mine: 6 });
+    assert_eq!(kept_after(&[5]), quarantined);
+    assert_eq!(kept_after(&[5, 8]), quarantined);
+    assert_eq!(kept_after(&[6, 5]), quarantined);
+    assert_eq!(kept_after(&[6, 8]), None);
+}
+
+#[test]
+fn copy_from_before_a_restore_is_compared_with_each_move() {
+    let restored = |incarnation, length| {
+        let mut state = moved_at(incarnation, length, None).0.unwrap();
+        state.state_epoch = 1;
+        state.placement.as_mut().unwrap().stamp.epoch = 1;
+        state
+    };
+    let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    storage.create(&copy(0)).unwrap();
+    let metadata = Changing(RefCell::new(Fixed(Ok(Evidence { state_epoch: 1, ..empty() }))));
+    let host = Node { leader: Some(Fixed(Ok(restored(9, 10)))), ..Node::default() };
+    let reconciler = Reconciler::new(storage, &metadata, host);
+    let provide = |wanted| reconciler.provide(wanted, 0, &CopyStamp::clone, &|_| true).unwrap();
+    provide(vec![Wanted { copy: copy(0), length: Some(0) }]);
+    metadata.becomes(restored(8, 5));
+    provide(Vec::new());
+    metadata.becomes(restored(9, 10));
+    reconciler.host().length.set(Some(6));
+    provide(Vec::new());
+    let kept = reconciler.sweep(1).unwrap().kept;
+    assert_matches!(kept[..], [(_, Keep::Shorter { reported: 5, mine: 6 })]);
+}
+
+#[test]
+fn failed_writes_leave_no_temporary_files() {
+    let disk = MemDisk::new();
+    let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
+    storage.create(&copy(0)).unwrap();
+    let host = Node { length: Cell::new(Some(6)), ..Node::default() };
+    let reconciler = Reconciler::new(storage, moved_at(8, 5, None), host);
+    for op in [Op::Write, Op::Sync, Op::Rename] {
+        disk.fail_next(op, "data/tmp/");
+        reconciler.sweep(1).unwrap();
+        assert_eq!(reconciler.host().events.take(), ["failed"], "{op:?}");
+        assert_eq!(disk.list("data/tmp").unwrap(), [""; 0], "{op:?}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use holdfast_fsm::{ReadError, View};
 use holdfast_log::{Disk, RealDisk, disk::atomic_file};
 pub(crate) use holdfast_partitions::plane::CLOSED_FILE as CLOSED;
 use holdfast_partitions::plane::{
-    CopyHistory, PartitionStorage, Place, PlaneError, Sighting, Stage,
+    CopyHistory, HANDOVER_FILE, PartitionStorage, Place, PlaneError, Sighting, Stage,
 };
 use std::collections::BTreeMap;
 use std::io;
@@ -63,11 +63,13 @@ pub(crate) fn placements(
     }
 }
 
-/// True if the directory of a copy, below this data directory, holds its stamp and nothing else.
+/// True if the directory of a copy, below this data directory, holds its stamp and no file of a broker.
 pub fn is_empty(data_dir: &Path, place: &Place) -> io::Result<bool> {
-    // The count includes files with non-UTF-8 names, which may hold records too.
     let disk = env::open_disk(&data_dir.join(place.dir()))?;
-    Ok(disk.list("")? == [STAMP] && disk.count("")? == 1)
+    let names = disk.list("")?;
+    let has_only_own_files = names == [STAMP] || names == [HANDOVER_FILE, STAMP];
+    // The count includes files with non-UTF-8 names, which may hold records too.
+    Ok(has_only_own_files && disk.count("")? == names.len())
 }
 
 /// True if the directory of a copy exists.
@@ -161,6 +163,8 @@ mod tests {
         );
         std::fs::write(path.join(STAMP), "").expect("written");
         assert!(is_empty(dir.path(), &place).expect("listed"));
+        assert_eq!(closed_length(dir.path(), &place), Some(0));
+        std::fs::write(path.join(HANDOVER_FILE), "abc").expect("written");
         assert_eq!(closed_length(dir.path(), &place), Some(0));
         std::fs::write(path.join("records"), "abc").expect("written");
         assert!(!is_empty(dir.path(), &place).expect("listed"));
