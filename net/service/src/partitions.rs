@@ -77,7 +77,7 @@ pub(crate) struct Here {
     owns: bool,
     /// Relative to the node's data directory.
     dir: String,
-    /// True if the directory contains only the node's stamp file.
+    /// True if the directory contains no file of a broker.
     empty: bool,
 }
 

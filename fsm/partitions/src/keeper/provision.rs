@@ -208,8 +208,8 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 && it.forced_at <= Some(copy.placed.incarnation)
         });
         let Some(row) = later else { return Ok(()) };
+        self.record_handover(copy, &row)?;
         let place = Place::of(copy);
-        self.record_handover(copy, &place, &row);
         if self.host.length(&place).is_none() {
             return Ok(());
         }

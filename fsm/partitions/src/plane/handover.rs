@@ -4,7 +4,7 @@
 //! if a broker completes a move too early, the next move would hide the missing records, and the guard would let their
 //! only copy go.
 //!
-//! Invariant: a copy is not removable if it is longer than any later placement that a sweep has seen.
+//! Invariant: a copy is not removable if it is longer than the first later placement that the reconciler has seen.
 
 use super::files::{self, Checksummed};
 use super::layout::handover_file;

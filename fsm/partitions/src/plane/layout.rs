@@ -7,7 +7,7 @@
 //! | `history/TOPIC-N-PLACEMENT` | whether a copy was opened for clients, the placement that it came from or may have moved to, its last forced move, and the state epoch; absent for a first placement that never moved |
 //! | `topics/PLACE/stamp` | the volume, topic, partition and placement; written before the first record, in the same directory as the records |
 //! | `topics/PLACE/closed` | the record count as text; written by the broker after its last write |
-//! | `topics/PLACE/handover` | the placement, and the lowest record count that a later owner reported; only if the copy was longer or not closed yet |
+//! | `topics/PLACE/holdfast-handover` | the placement, and the lowest record count that a later owner reported; only if the copy was longer or not closed yet |
 //! | `topics/PLACE/in-use` | empty; written by an embedded broker's node before it accepts the first record |
 //! | `topics/PLACE/cursor-CHILD` | the attachment, the parent and the next record |
 //! | `trash/PLACE`, `trash/PLACE.reason` | a deleted directory, and the claim, proof, count and content recorded for it |
@@ -47,7 +47,7 @@ const STAMP_FILE: &str = "stamp";
 pub const CLOSED_FILE: &str = "closed";
 /// The file in which the node stores the record count that a later owner reported.
 #[doc(hidden)]
-pub const HANDOVER_FILE: &str = "handover";
+pub const HANDOVER_FILE: &str = "holdfast-handover";
 const REASON: &str = ".reason";
 const NOTE: &str = "note-";
 /// Longest part of a topic's name in a path, in bytes.

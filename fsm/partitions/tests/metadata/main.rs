@@ -242,7 +242,7 @@ impl Host for Node {
     }
 
     fn length(&self, place: &Place) -> Option<u64> {
-        assert_eq!(*place, Place::of(&copy(0)));
+        assert!(place.to_string().contains("-p00000-m6."), "{place} is not the old copy");
         self.length.get()
     }
 
@@ -400,6 +400,16 @@ fn copy_that_is_closed_late_is_compared_with_each_move() {
     assert_eq!(kept_after(&[5, 8]), quarantined);
     assert_eq!(kept_after(&[6, 5]), quarantined);
     assert_eq!(kept_after(&[6, 8]), None);
+}
+
+/// A restore can undo the forced move. The copy then grows, and must be able to move as any other.
+#[test]
+fn forced_move_leaves_no_length_in_an_open_copy() {
+    let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+    let place = storage.create(&copy(0)).unwrap();
+    let reconciler = Reconciler::new(storage, moved_at(8, 0, Some(8)), Node::default());
+    assert_eq!(reconciler.sweep(1).unwrap().kept, [(place, Keep::Forced { at: 8 })]);
+    assert_eq!(reconciler.plane().check_handover(&copy(0), 6), Ok(()));
 }
 
 #[test]

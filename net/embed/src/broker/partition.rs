@@ -12,7 +12,8 @@ use tokio::sync::watch;
 
 /// This node's copy of a partition. A clone is another handle.
 ///
-/// The broker may create any files in the copy's directory, except `stamp`, `closed`, `in-use` and `cursor-*`.
+/// The broker may create any files in the copy's directory, except `stamp`, `closed`, `in-use`, `holdfast-handover`
+/// and `cursor-*`.
 #[derive(Clone)]
 pub struct Partition {
     copy: Arc<LocalCopy>,

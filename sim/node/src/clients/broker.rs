@@ -10,7 +10,7 @@ use holdfast_log::{Disk, MemDisk, disk::atomic_file};
 use holdfast_node::broker::{Batch, Copies, LocalCopy, Records};
 use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
-use holdfast_partitions::plane::Place;
+use holdfast_partitions::plane::{HANDOVER_FILE, Place};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -43,7 +43,9 @@ pub(crate) fn directory(world: &World, row: &Assignment, owner: &Owner) -> Optio
 /// The number of records in a copy that is empty or closed.
 pub(crate) fn length(machine: &Machine, dir: &str) -> Option<u64> {
     let directory = machine.disk().within(&format!("{DATA_DIR}/{dir}")).ok()?;
-    if directory.list("").ok()? == ["stamp"] { Some(0) } else { number(&directory, "closed") }
+    let names = directory.list("").ok()?;
+    let is_empty = names == ["stamp"] || names == [HANDOVER_FILE, "stamp"];
+    if is_empty { Some(0) } else { number(&directory, "closed") }
 }
 
 pub(crate) fn number(directory: &MemDisk, file: &str) -> Option<u64> {
