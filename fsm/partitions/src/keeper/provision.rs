@@ -4,7 +4,7 @@
 //! the offsets of the missing records again.
 
 use super::{Event, Host, PassError, Reconciler};
-use crate::guard::{Claim, Keep};
+use crate::guard::Keep;
 use crate::metadata::Metadata;
 use crate::plane::{Place, PlaneError};
 use crate::stamp::CopyStamp;
@@ -201,16 +201,13 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// The guard quarantines a copy from before a restore, because it may belong to the lost history. This one was the
     /// owner afterwards. So once it has moved away and is closed, it gets the current epoch, and the usual rules apply.
     fn release_inherited(&self, copy: &CopyStamp, epoch: u64) -> Result<(), Keep> {
-        let row = self.metadata.evidence(&Claim::CopyGone(copy.clone()))?.placement;
-        let later = row.filter(|it| {
-            it.topic == copy.topic
-                && it.stamp.epoch == epoch
-                && it.forced_at <= Some(copy.placed.incarnation)
-        });
-        let Some(row) = later else { return Ok(()) };
+        let later = self.later_placement(copy)?;
+        let Some(row) = later.filter(|it| it.forced_at <= Some(copy.placed.incarnation)) else {
+            return Ok(());
+        };
         self.record_handover(copy, &row)?;
         let place = Place::of(copy);
-        if self.host.length(&place).is_none() {
+        if row.stamp.epoch != epoch || self.host.length(&place).is_none() {
             return Ok(());
         }
         let mut current = copy.clone();

@@ -5,6 +5,7 @@
 //! only copy go.
 //!
 //! Invariant: a copy is not removable if it is longer than the first later placement that the reconciler has seen.
+//! After a forced move, the guard keeps the copy without this record.
 
 use super::files::{self, Checksummed};
 use super::layout::handover_file;

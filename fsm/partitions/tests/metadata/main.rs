@@ -414,26 +414,29 @@ fn forced_move_leaves_no_length_in_an_open_copy() {
 
 #[test]
 fn copy_from_before_a_restore_is_compared_with_each_move() {
-    let restored = |incarnation, length| {
+    let restored = |epoch, incarnation, length| {
         let mut state = moved_at(incarnation, length, None).0.unwrap();
         state.state_epoch = 1;
-        state.placement.as_mut().unwrap().stamp.epoch = 1;
+        state.placement.as_mut().unwrap().stamp.epoch = epoch;
         state
     };
-    let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
-    storage.create(&copy(0)).unwrap();
-    let metadata = Changing(RefCell::new(Fixed(Ok(Evidence { state_epoch: 1, ..empty() }))));
-    let host = Node { leader: Some(Fixed(Ok(restored(9, 10)))), ..Node::default() };
-    let reconciler = Reconciler::new(storage, &metadata, host);
-    let provide = |wanted| reconciler.provide(wanted, 0, &CopyStamp::clone, &|_| true).unwrap();
-    provide(vec![Wanted { copy: copy(0), length: Some(0) }]);
-    metadata.becomes(restored(8, 5));
-    provide(Vec::new());
-    metadata.becomes(restored(9, 10));
-    reconciler.host().length.set(Some(6));
-    provide(Vec::new());
-    let kept = reconciler.sweep(1).unwrap().kept;
-    assert_matches!(kept[..], [(_, Keep::Shorter { reported: 5, mine: 6 })]);
+    // A move that was in progress in the backup keeps its epoch.
+    for epoch_of_first_move in [0, 1] {
+        let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
+        storage.create(&copy(0)).unwrap();
+        let metadata = Changing(RefCell::new(Fixed(Ok(Evidence { state_epoch: 1, ..empty() }))));
+        let host = Node { leader: Some(Fixed(Ok(restored(1, 9, 10)))), ..Node::default() };
+        let reconciler = Reconciler::new(storage, &metadata, host);
+        let provide = |wanted| reconciler.provide(wanted, 0, &CopyStamp::clone, &|_| true).unwrap();
+        provide(vec![Wanted { copy: copy(0), length: Some(0) }]);
+        metadata.becomes(restored(epoch_of_first_move, 8, 5));
+        provide(Vec::new());
+        metadata.becomes(restored(1, 9, 10));
+        reconciler.host().length.set(Some(6));
+        provide(Vec::new());
+        let kept = reconciler.sweep(1).unwrap().kept;
+        assert_matches!(kept[..], [(_, Keep::Shorter { reported: 5, mine: 6 })]);
+    }
 }
 
 #[test]
