@@ -13,7 +13,10 @@ fn a_reload_keeps_the_session() {
     player.run_until_told("is committed at index 3");
     player.page.evaluate("drawPlay(0); window.isOld = true");
     let before = player.page.evaluate(STATE);
-    player.page.call("Page.reload", &serde_json::json!({}));
+    // The browser rejects a script that it receives while it replaces the page.
+    let no_params = serde_json::json!({});
+    player.page.call("Page.enable", &no_params);
+    player.page.call_until("Page.reload", &no_params, |it| it["method"] == "Page.loadEventFired");
     assert_eq!(player.page.wait_for(&format!("!window.isOld && {STATE}")), before);
 }
 

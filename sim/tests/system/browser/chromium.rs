@@ -88,8 +88,20 @@ impl Chromium {
         }
     }
 
-    /// Calls a method. An uncaught exception in the page fails the test, and so does a browser that hangs.
+    /// Calls a method, and returns its result.
     pub(super) fn call(&mut self, method: &str, params: &Value) -> Value {
+        let id = self.calls + 1;
+        self.call_until(method, params, |message| message["id"] == id)["result"].take()
+    }
+
+    /// Calls a method, and returns the first message that `is_awaited`. An uncaught exception in the page fails the
+    /// test, and so does a browser that hangs.
+    pub(super) fn call_until(
+        &mut self,
+        method: &str,
+        params: &Value,
+        is_awaited: impl Fn(&Value) -> bool,
+    ) -> Value {
         self.calls += 1;
         let mut request = json!({ "id": self.calls, "method": method, "params": params });
         if !self.session.is_null() {
@@ -101,13 +113,13 @@ impl Chromium {
         loop {
             let bytes = self.messages.recv_timeout(PATIENCE.saturating_sub(began.elapsed()));
             let bytes = bytes.unwrap_or_else(|why| panic!("no response to {method}: {why}"));
-            let mut message: Value = serde_json::from_slice(&bytes).expect("JSON");
+            let message: Value = serde_json::from_slice(&bytes).expect("JSON");
             assert!(
                 message["method"] != "Runtime.exceptionThrown" && message["error"].is_null(),
                 "{message}"
             );
-            if message["id"] == self.calls {
-                return message["result"].take();
+            if is_awaited(&message) {
+                return message;
             }
         }
     }
