@@ -1,4 +1,4 @@
-//! Partition directories that are removed only after a verified deletion.
+//! Partition directories that are removed only after a verified deletion or comparison.
 //!
 //! A broker stores its partitions' records in directories and its list of topics in replicated
 //! metadata. A metadata replica can be stale without knowing it, and a broker that trusts such a

@@ -111,9 +111,10 @@ pub struct Placement {
     pub partition: u32,
     /// The owner.
     pub owner: Owner,
-    /// Length of the owner's durable copy, in records, as it reported when it took over.
+    /// Length of the owner's durable copy, in records, as it reported when it took over. The guard
+    /// does not use it.
     pub length: u64,
     /// The last placement that was forced without the new owner having all of the previous owner's
-    /// records.
+    /// records. The guard does not use it.
     pub forced_at: Option<u64>,
 }

@@ -126,6 +126,18 @@ impl CopyStamp {
         self.topic.cluster
     }
 
+    /// Orders the copies of a partition: a later placement has a greater age.
+    pub(crate) const fn age(&self) -> (u64, u64) {
+        (self.placed.epoch, self.placed.incarnation)
+    }
+
+    /// True if both are copies of one partition. An import changes the cluster id within its lineage.
+    pub(crate) fn is_of_partition(&self, other: &Self) -> bool {
+        self.partition == other.partition
+            && is_related(self.cluster(), other.cluster())
+            && Stamp { cluster: other.cluster(), ..self.topic.clone() } == other.topic
+    }
+
     /// True if topic, partition and move are of one kind and belong together.
     #[must_use]
     pub fn is_consistent(&self) -> bool {

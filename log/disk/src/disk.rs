@@ -43,6 +43,23 @@ pub trait Disk: Clone + Send + Sync + Debug + 'static {
     /// # Errors
     /// `NotFound` if the path does not exist, or another I/O error.
     fn is_dir(&self, path: &str) -> io::Result<bool>;
+    /// The length of a regular file. Returns `None` for anything else, such as a directory, a link or a pipe.
+    ///
+    /// # Errors
+    /// `NotFound` if the path does not exist, or another I/O error.
+    fn regular_len(&self, path: &str) -> io::Result<Option<u64>> {
+        if self.is_dir(path)? {
+            return Ok(None);
+        }
+        self.open(path, Mode::Read)?.len().map(Some)
+    }
+    /// The number of entries in a directory. Unlike [`Disk::list`], this includes names that are not UTF-8.
+    ///
+    /// # Errors
+    /// As [`Disk::list`].
+    fn count(&self, dir: &str) -> io::Result<usize> {
+        Ok(self.list(dir)?.len())
+    }
     /// Removes an empty directory. Durable after syncing its parent.
     ///
     /// # Errors

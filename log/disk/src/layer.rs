@@ -75,6 +75,14 @@ pub trait DiskLayer: Clone + Send + Sync + Debug + 'static {
     fn is_dir(&self, path: &str) -> io::Result<bool> {
         self.below().is_dir(path)
     }
+    /// As [`Disk::regular_len`].
+    fn regular_len(&self, path: &str) -> io::Result<Option<u64>> {
+        self.below().regular_len(path)
+    }
+    /// As [`Disk::count`].
+    fn count(&self, dir: &str) -> io::Result<usize> {
+        self.below().count(dir)
+    }
     /// As [`Disk::remove_dir`].
     fn remove_dir(&self, path: &str) -> io::Result<()> {
         self.below().remove_dir(path)
@@ -129,6 +137,12 @@ impl<L: DiskLayer> Disk for L {
     }
     fn is_dir(&self, path: &str) -> io::Result<bool> {
         DiskLayer::is_dir(self, path)
+    }
+    fn regular_len(&self, path: &str) -> io::Result<Option<u64>> {
+        DiskLayer::regular_len(self, path)
+    }
+    fn count(&self, dir: &str) -> io::Result<usize> {
+        DiskLayer::count(self, dir)
     }
     fn remove_dir(&self, path: &str) -> io::Result<()> {
         DiskLayer::remove_dir(self, path)

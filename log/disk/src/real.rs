@@ -326,6 +326,24 @@ impl Disk for RealDisk {
         Ok(meta.is_dir())
     }
 
+    fn regular_len(&self, path: &str) -> io::Result<Option<u64>> {
+        if let Some(memory) = &self.memory {
+            return memory.regular_len(path);
+        }
+        let path = self.path(path)?;
+        let meta = fs::symlink_metadata(&path).map_err(|e| with_context("stat", &path, &e))?;
+        Ok(meta.is_file().then_some(meta.len()))
+    }
+
+    fn count(&self, dir: &str) -> io::Result<usize> {
+        if let Some(memory) = &self.memory {
+            return memory.count(dir);
+        }
+        let path = self.path(dir)?;
+        let count = || fs::read_dir(&path)?.try_fold(0, |count, entry| entry.map(|_| count + 1));
+        count().map_err(|e| with_context("list", &path, &e))
+    }
+
     fn remove_dir(&self, path: &str) -> io::Result<()> {
         if let Some(memory) = &self.memory {
             return memory.remove_dir(path);

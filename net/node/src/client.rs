@@ -431,6 +431,19 @@ impl HttpClient {
         path: &str,
         within: Duration,
     ) -> Result<Answer, ClientError> {
+        self.send_as(authorization, endpoint, method, path, Bytes::new(), within).await
+    }
+
+    /// Like [`Self::once_as`], with a body.
+    pub(crate) async fn send_as(
+        &self,
+        authorization: Option<String>,
+        endpoint: &str,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        within: Duration,
+    ) -> Result<Answer, ClientError> {
         let permits = self.member_requests(endpoint, within);
         let _permit = timeout(within, permits.acquire()).await.map_err(|_| {
             let why = "too many requests to this member are in flight".to_owned();
@@ -438,7 +451,7 @@ impl HttpClient {
         })?;
         let mut client = self.connect(endpoint).await?;
         client.authorization = authorization;
-        client.request(method, path, Bytes::new(), within).await
+        client.request(method, path, body, within).await
     }
 }
 

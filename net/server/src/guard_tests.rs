@@ -112,7 +112,7 @@ impl SingleNode {
 /// Returns grants that are just insufficient for a right, and grants that are just sufficient.
 fn grants(right: Right) -> Option<(&'static str, &'static str)> {
     Some(match right {
-        Right::Open | Right::Named | Right::User => return None,
+        Right::Open | Right::Named | Right::User | Right::Member => return None,
         Right::Key(Access::Read) => ("admin:topics:*", "read:keys:*"),
         Right::Key(_) => ("read:keys:*", "write:keys:*"),
         Right::Topic(Access::Read) => ("admin:keys:*", "read:topics:*"),
@@ -159,6 +159,11 @@ fn every_route_requires_its_declared_right() {
             assert_eq!(stranger.status != StatusCode::UNAUTHORIZED, is_open, "{what}");
             let unknown = single.send(Some("hf_0"), &route.method, &path, "{}").await;
             assert_eq!(unknown.status != StatusCode::UNAUTHORIZED, is_open, "{what}");
+            if route.right == Right::Member {
+                let admin = Some(&*tokens["admin:cluster"]);
+                let admin = single.send(admin, &route.method, &path, "{}").await;
+                assert_eq!(admin.status, StatusCode::FORBIDDEN, "{what}");
+            }
             let Some((few, enough)) = grants(route.right) else { continue };
             let few = single.send(Some(&tokens[few]), &route.method, &path, "{}").await;
             assert_eq!(few.status, StatusCode::FORBIDDEN, "{what}");
@@ -520,6 +525,7 @@ fn member_credentials_cover_only_membership_and_partitions() {
             "GET /v1/rebalance",
             "GET /v1/repair",
             "GET /v1/repair/copies",
+            "GET /v1/repair/uncovered",
             "GET /v1/status",
             "POST /v1/members/{name}/{verb}",
             "POST /v1/nodes/{name}/drain",
@@ -527,6 +533,7 @@ fn member_credentials_cover_only_membership_and_partitions() {
             "POST /v1/partitions/{name}/{partition}/move",
             "POST /v1/rebalance",
             "POST /v1/repair",
+            "POST /v1/repair/compare",
         ];
         assert_eq!(asked.iter().map(String::as_str).collect::<Vec<_>>(), expected);
         single.stop().await;

@@ -14,6 +14,7 @@
 
 pub mod batch;
 pub mod brokers;
+pub mod comparison;
 mod compatibility;
 pub mod confirm;
 mod contact;

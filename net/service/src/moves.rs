@@ -1,5 +1,6 @@
 //! Moves of single partitions. An operator starts one, and the brokers report when it is complete.
 
+use super::comparison::check_arrival;
 use super::leader::{POLL_EVERY, Pending, Progress, Relay, Routed};
 use super::partitions::Partition;
 use super::{Context, Need, Service};
@@ -115,7 +116,8 @@ impl Service {
         }
     }
 
-    /// Completes the move `of`, because the new owner has `length` durable records. Repeating the call is harmless.
+    /// Completes the move `of`, because the new owner has `length` durable records. Repeating the call with
+    /// that length is harmless.
     pub async fn complete_move(
         &self,
         cx: &Context,
@@ -131,7 +133,17 @@ impl Service {
         let row = self.assignment(cx, partition).await?;
         let changed = row.stamp.incarnation != of;
         if changed {
+            let is_running = row.target.as_ref().is_some_and(|it| it.stamp.incarnation == of);
+            if is_running && !forced {
+                check_arrival(&self.node, &row).await?;
+            }
             moved(self, cx, &moves::complete(&row, of, length, forced)).await?;
+        } else if row.length != length {
+            return Err(Error::conflict(format!(
+                "move {of} was already completed with the length {}, and that cannot be changed; the old copy is \
+                 kept if the new one lacks any of its bytes",
+                row.length
+            )));
         }
         Ok(MoveCompleted { changed, done: true, of })
     }

@@ -22,6 +22,7 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client::Answer;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
+use holdfast_node::operator::departure::{self, IfDown};
 use holdfast_node::operator::{census, goals};
 use holdfast_node::store::{self, newest_view};
 use holdfast_partitions::moves::Move;
@@ -242,6 +243,22 @@ async fn wait_until_done(
     }
 }
 
+/// Polls until a drained node has no bytes that the cluster lacks, or the deadline passes.
+async fn wait_for_old_copies(
+    node: &Node,
+    name: &str,
+    if_down: IfDown,
+    until: Instant,
+) -> Result<Progress<Finished>, Error> {
+    while let Some(why) = departure::obstacle(node, name, if_down).await? {
+        if clock::instant() + ROUND_PAUSE >= until {
+            return Ok(Progress::Pending(Pending::new(why).recorded(true)));
+        }
+        env::sleep(ROUND_PAUSE).await;
+    }
+    Ok(Progress::Done(Finished { done: true, changed: None }))
+}
+
 impl Service {
     /// Authorizes a read, and runs it on the leader's current state.
     async fn inspect<T>(
@@ -381,13 +398,19 @@ impl Service {
         audit.finish(&recorded);
         recorded?;
         let emptied = || wait_until_done(node, until, true, |cluster| cluster.left(name));
-        Ok(Routed::Local(match emptied().await? {
+        let progress = match emptied().await? {
             // This node leads and has applied the goal, so only its earlier passes can still add a partition.
             Progress::Done(_) if goals::settle_passes(node, until).await? => emptied().await?,
             Progress::Done(_) => {
                 let why = format!("an earlier plan may still give {name} a partition");
                 Progress::Pending(Pending::new(why).recorded(true))
             }
+            pending @ Progress::Pending(_) => pending,
+        };
+        let is_lost = lost || cluster.has_lost_a_disk(name);
+        let if_down = if is_lost { IfDown::Proceed } else { IfDown::Wait };
+        Ok(Routed::Local(match progress {
+            Progress::Done(_) => wait_for_old_copies(node, name, if_down, until).await?,
             pending @ Progress::Pending(_) => pending,
         }))
     }

@@ -42,7 +42,7 @@ impl Guarded {
         let held = view.held().map_err(|e| io::Error::other(e.to_string()))?;
         let storage = PartitionStorage::open(disk.clone(), held.cluster, &owner.node, owner.volume);
         let reconciler = match storage {
-            Ok(storage) => Ok(sweeper::reconciler(storage, disk, view.clone())),
+            Ok(storage) => Ok(sweeper::reconciler(storage, view.clone())),
             Err(PlaneError::Foreign(why)) => Err(why.message),
             Err(e) => return Err(io::Error::other(e.to_string())),
         };

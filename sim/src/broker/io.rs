@@ -7,6 +7,7 @@ use super::meta::Link;
 use super::records::Record;
 use crate::trace::Decision;
 use crate::trace::figure::FROM_TRASH;
+use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::job::Call;
 use holdfast_partitions::guard::Keep;
@@ -44,6 +45,10 @@ pub enum Note {
     NoSuchTopic(u64),
     /// A topic with this name was deleted. The broadcast does not name the incarnation.
     Purge(String),
+    /// A question of the guard about the receiver's copy.
+    Compare(Bytes),
+    /// The response to that question.
+    Compared(Bytes),
     /// A query by name, as brokers made without the guard.
     Question {
         /// The sender's id for the query.

@@ -7,7 +7,6 @@ use super::engine::{Broker, BrokerView, Pending};
 use super::guarded::runtime_status;
 use super::io::{Act, BrokerEffect, reaping_of};
 use super::layout::{self, Copy};
-use super::records;
 use crate::trace::Decision;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
@@ -15,7 +14,7 @@ use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::View;
 use holdfast_log::mem_disk::MemDisk;
-use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus, Verdict};
+use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus};
 use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler, Waiter};
 use holdfast_partitions::plane::{PartitionStorage, Place, Volume};
 use std::future::poll_fn;
@@ -34,12 +33,8 @@ const QUERIES_PER_PASS: usize = 64;
 pub(super) type BrokerReconciler = Reconciler<MemDisk, View, BrokerHost>;
 
 /// Creates a broker's reconciler.
-pub(super) fn reconciler(
-    storage: PartitionStorage<MemDisk>,
-    disk: MemDisk,
-    view: View,
-) -> Arc<BrokerReconciler> {
-    Arc::new(Reconciler::new(storage, view, BrokerHost { disk, mailbox: Mutex::default() }))
+pub(super) fn reconciler(storage: PartitionStorage<MemDisk>, view: View) -> Arc<BrokerReconciler> {
+    Arc::new(Reconciler::new(storage, view, BrokerHost { mailbox: Mutex::default() }))
 }
 
 /// A pass in progress.
@@ -58,6 +53,7 @@ enum Output {
     Trashed(Place, Proof),
     Kept(Place, Keep),
     Restored(Place),
+    Uncovered(Place),
     Reaped(String, Result<Proof, Keep>),
 }
 
@@ -73,7 +69,6 @@ struct Mailbox {
 
 /// The simulated node of a reconciler.
 pub(super) struct BrokerHost {
-    disk: MemDisk,
     mailbox: Mutex<Mailbox>,
 }
 
@@ -120,17 +115,13 @@ impl Host for BrokerHost {
                 self.send(Output::Trashed(place.clone(), proof.clone()))
             }
             Event::PutBack(place) => self.send(Output::Restored(place.clone())),
+            Event::Uncovered(place) => self.send(Output::Uncovered(place.clone())),
             Event::Created(..) | Event::Permitted(_) | Event::Reaped(_) | Event::Occupied(_) => {}
         }
     }
 
     fn trash_checked(&self, name: &str, result: Result<&Proof, &Keep>) {
         self.send(Output::Reaped(name.to_owned(), result.cloned().map_err(Keep::clone)));
-    }
-
-    fn length(&self, place: &Place) -> Option<u64> {
-        // The reconciler keeps a copy whose length is unknown.
-        records::read(&self.disk, &layout::log_of(&place.dir())).ok().map(|log| log.len() as u64)
     }
 }
 
@@ -175,7 +166,7 @@ impl Broker {
                 host.send(Output::Kept(place, keep));
             }
             let now = host.standing(reconciler.plane().volume(), 0).now;
-            reconciler.look_through_trash_async(now, TRASH_DELAY, host).await?;
+            reconciler.look_through_trash(now, TRASH_DELAY)?;
             Ok(())
         });
         self.sweep = Some(Pass { future, copies, delayed_until: None });
@@ -207,19 +198,33 @@ impl Broker {
         Ok(())
     }
 
+    /// Narrates what the reconciler has done outside a pass.
+    pub(super) fn report_outputs(&mut self, local: &BrokerView<'_>) {
+        let Some(reconciler) = self.reconciler(local) else { return };
+        let outputs = std::mem::take(&mut reconciler.host().mailbox().outputs);
+        outputs.into_iter().for_each(|output| self.report(output, &[], local));
+    }
+
     fn on_output(&mut self, output: Output, pass: &mut Pass, local: &BrokerView<'_>) {
-        let copy = |place: &Place| pass.copies.iter().find(|copy| copy.dir == place.dir()).cloned();
         match output {
             Output::Ask(question) => self.call(Pending::Sweep, Call::Confirm { question }, local),
             Output::Delay => pass.delayed_until = Some(local.now + self.delayed.delay),
+            output => self.report(output, &pass.copies, local),
+        }
+    }
+
+    fn report(&mut self, output: Output, copies: &[Copy], local: &BrokerView<'_>) {
+        let copy = |place: &Place| copies.iter().find(|copy| copy.dir == place.dir()).cloned();
+        match output {
+            Output::Ask(_) | Output::Delay => unreachable!("only a pass makes requests"),
             Output::Trashed(place, proof) => {
-                let (Proof::Local { verdict, .. } | Proof::Confirmed { verdict, .. }) = &proof;
-                let act = copy(&place).map(|copy| match verdict {
-                    Verdict::Moved { .. } => Act::Reclaim { copy, node: local.me.to_owned() },
-                    _ => Act::Remove(copy),
-                });
+                let act = copy(&place).map(Act::Remove);
                 let action = act.map_or_else(|| format!("remove {place}"), |act| act.describe());
                 self.report_permit(&action, &proof);
+            }
+            Output::Uncovered(place) => {
+                let line = format!("restores {place}, because its owner has lost bytes");
+                self.effects.push(BrokerEffect::Say(line));
             }
             Output::Kept(place, keep) => self.report_kept(copy(&place), &keep.to_string(), local),
             Output::Restored(place) => {

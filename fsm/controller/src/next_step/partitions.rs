@@ -38,7 +38,7 @@ pub fn partition_steps(plan: &Plan) -> Vec<NextStep> {
     steps.extend(plan.namesakes.iter().take(PER_KIND_MAX).map(|(topic, nodes)| {
         NextStep::ChooseTopic { topic: topic.clone(), nodes: nodes.iter().cloned().collect() }
     }));
-    // Without another step, every quarantined copy is contained in a served one, or was given up.
+    // Without another step, every partition is served from the copy that the metadata or the operator has chosen.
     if steps.is_empty() {
         steps.extend(plan.quarantined.iter().map(|(node, directories)| NextStep::Archive {
             node: node.clone(),

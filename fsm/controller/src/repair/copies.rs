@@ -55,9 +55,9 @@ pub struct PartitionCopy {
     pub length: Option<u64>,
     /// A later placement has taken over from it.
     pub has_moved: bool,
-    /// The guard has found that the next owner started with fewer records than it has.
+    /// It is in the trash, because the guard has found all its bytes in the copy of a later owner.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub exceeds_handover: bool,
+    pub is_covered: bool,
     /// Its topic was deleted, or its move was aborted.
     pub is_discarded: bool,
     /// Unknown for a first placement that never moved, and for a copy from an earlier release.

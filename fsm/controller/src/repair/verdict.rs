@@ -110,12 +110,11 @@ impl Basis<'_> {
         Judgement { verdict, copies, absent: BTreeSet::new() }
     }
 
-    /// True if the metadata knows what became of a copy, so that it is no evidence of a lost history.
+    /// True if the metadata knows what became of a copy, so that it is no evidence of a lost history. If an ordinary move
+    /// has left records behind, the guard keeps them and raises the alarm.
     fn explains(&self, copy: &PartitionCopy) -> bool {
         let is_of_ordinary_move = copy.placed.epoch == self.epoch
-            && self.forced_at <= Some(copy.number())
-            && !copy.exceeds_handover
-            && !self.served.is_some_and(|served| exceeds(copy, served));
+            && (self.forced_at <= Some(copy.number()) || copy.is_covered);
         copy.placed != self.placed && (is_of_ordinary_move || self.settled.contains(&copy.number()))
     }
 
@@ -176,16 +175,12 @@ impl Basis<'_> {
     }
 }
 
-/// True if a copy was closed with more records than a later one received. A broker has then completed a move too early.
-fn exceeds(copy: &PartitionCopy, later: &PartitionCopy) -> bool {
-    let is_longer = copy.length.zip(later.length).is_some_and(|(own, theirs)| own > theirs);
-    (is_longer || copy.exceeds_handover) && copy.has_moved && copy.placed < later.placed
-}
-
 /// True if an opened copy has every record of another, because only ordinary moves lie between them.
 fn contains(opened: &PartitionCopy, other: &PartitionCopy) -> bool {
     let forced_at = opened.history.and_then(|history| history.forced_at);
-    let is_earlier = other.placed < opened.placed && !exceeds(other, opened);
+    // A broker has then completed a move too early, or a disk has lost records.
+    let is_longer = other.length.zip(opened.length).is_some_and(|(other, own)| other > own);
+    let is_earlier = other.placed < opened.placed && !is_longer;
     match other.history {
         Some(history) if history.forced_at != forced_at => false,
         Some(CopyHistory { stage: Stage::Arriving { source }, .. }) => source <= opened.number(),

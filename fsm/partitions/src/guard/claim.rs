@@ -10,13 +10,16 @@ pub enum Claim {
     /// This incarnation was deleted: for accepted records of a topic, and for the cursor of an
     /// attachment.
     Gone(Stamp),
-    /// This copy's topic was deleted, or the move that created the copy was aborted.
+    /// This copy's topic was deleted, or the move that created the copy was aborted. In the second
+    /// case, only a [comparison](super::Guard::compare) grants it.
     CopyGone(CopyStamp),
-    /// The partition has permanently moved away from this copy, and its new owner has all records.
+    /// The partition has moved away from this copy. Only a [comparison](super::Guard::compare)
+    /// grants it.
     MovedAway {
         /// The copy.
         copy: CopyStamp,
-        /// Its length, in records.
+        /// Unused. A comparison stores `u64::MAX`, so that release 0.2.0, which trusts this number,
+        /// never removes the copy after a rollback.
         length: u64,
     },
     /// This attachment is in effect, so that its cursor may replace the file of an older one.
@@ -68,7 +71,7 @@ impl Claim {
     pub const fn is_granted_by(&self, verdict: &Verdict) -> bool {
         match self {
             Self::Gone(_) | Self::CopyGone(_) => matches!(verdict, Verdict::Gone { .. }),
-            Self::MovedAway { .. } => matches!(verdict, Verdict::Moved { .. }),
+            Self::MovedAway { .. } => false,
             Self::Current { .. } => matches!(verdict, Verdict::Live { .. }),
         }
     }
@@ -88,7 +91,7 @@ pub enum Verdict {
         /// The live incarnation.
         incarnation: u64,
     },
-    /// The partition moved on.
+    /// The partition has moved. Only release 0.2.0 gives this verdict, and it grants nothing.
     Moved {
         /// The current placement.
         incarnation: u64,

@@ -1,5 +1,6 @@
 //! The reasons for keeping data, each with a message for operators.
 
+use super::Gap;
 use crate::stamp::VolumeId;
 use holdfast_consensus::{ClusterId, Index, Micros, Term};
 use thiserror::Error;
@@ -22,7 +23,7 @@ macro_rules! reasons {
 
         impl Keep {
             /// Every value of [`Keep::code`], so that metrics can start each counter at zero.
-            pub const CODES: [&'static str; 41] = [$($word),*];
+            pub const CODES: [&'static str; 39] = [$($word),*];
 
             /// A stable lower-case name, for metrics and the book's table.
             #[must_use]
@@ -93,31 +94,19 @@ reasons! {
          {applied}); the leader must confirm it";
     AskLeader = "ask-leader":
         "the leader must confirm this";
-    NoOwner = "no-owner":
-        "no owner is known to have the partition, so this may be its last copy";
-    NotNewer {
-        /// The current placement.
-        placed: u64,
-        /// The copy's placement.
-        mine: u64,
-    } = "not-newer":
-        "the current placement ({placed}) is not newer than this copy's ({mine})";
-    OwnPartition = "own-partition":
-        "this node owns the partition";
-    Shorter {
-        /// The owner's record count.
-        reported: u64,
-        /// This copy's record count.
-        mine: u64,
-    } = "shorter":
-        "the owner reported {reported} records, but this copy has {mine} and may have records \
-         that exist nowhere else: quarantined; compare them manually";
-    Forced {
-        /// The forced move.
-        at: u64,
-    } = "forced":
-        "ownership was forcibly moved at entry {at}, so this copy may have records that the \
-         new owner lacks: quarantined; compare them manually";
+    NotCompared = "not-compared":
+        "its topic is live, so it must first be compared with the copy of the partition's owner";
+    NoOwner(String) = "no-owner":
+        "the partition's owner has not confirmed that it has these bytes ({0}), so this may be their last copy";
+    Uncovered {
+        /// The node that owns the partition.
+        owner: String,
+        /// The first thing that its copy lacks.
+        gap: Gap,
+    } = "uncovered":
+        "the owner {owner} {gap}, so this copy may have records that exist nowhere else: quarantined; if only \
+         indexes or retention differ, declare them in holdfast-ignore in the owner's directory, and otherwise \
+         recover the records and archive this copy";
     Behind {
         /// The attachment in the file.
         file: u64,
@@ -213,6 +202,7 @@ impl Keep {
         matches!(
             self,
             Self::NoLeader
+                | Self::NotCompared
                 | Self::FreshLeader { .. }
                 | Self::OldContact { .. }
                 | Self::NotCaughtUp { .. }
@@ -232,8 +222,7 @@ impl Keep {
                 | Self::OtherEpoch { .. }
                 | Self::OtherVolume { .. }
                 | Self::BadStamp(_)
-                | Self::Shorter { .. }
-                | Self::Forced { .. }
+                | Self::Uncovered { .. }
         )
     }
 }

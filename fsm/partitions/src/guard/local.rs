@@ -3,8 +3,8 @@
 
 use super::standing::{AppliedCaughtUp, RuntimeStatus, healthy, identified};
 use super::{Claim, Keep, Verdict};
-use crate::metadata::{Deletion, Evidence, Metadata, Placement, Trust};
-use crate::stamp::{CopyStamp, ResourceKind, Stamp};
+use crate::metadata::{Deletion, Evidence, Metadata, Placement, StateId, Trust};
+use crate::stamp::{CopyStamp, Owner, ResourceKind, Stamp};
 
 /// Evaluates the claim locally. Succeeds if the local state is trusted and grants the claim.
 pub(super) fn local_proof(
@@ -34,6 +34,39 @@ pub(super) fn may_ask(
     }
 }
 
+/// What the local state knows about an old copy.
+#[derive(Debug)]
+pub(crate) struct Superseded {
+    /// The reason that is stored with the copy in the trash.
+    pub(crate) claim: Claim,
+    pub(crate) owner: Owner,
+    /// The owner's copy.
+    pub(crate) successor: CopyStamp,
+    pub(crate) state: StateId,
+}
+
+/// Finds the copy that has superseded this one. That permits nothing but a comparison.
+pub(crate) fn superseded(
+    copy: &CopyStamp,
+    view: &dyn Metadata,
+    status: &RuntimeStatus,
+) -> Result<Superseded, Keep> {
+    let gone = Claim::CopyGone(copy.clone());
+    let evidence = trusted_evidence(&gone, view, status)?;
+    let Some(row) = successor(copy, &evidence) else {
+        granted(&gone, &copy_gone(copy, &evidence)?)?;
+        return Err(Keep::NotAttached { incarnation: copy.topic.incarnation });
+    };
+    let successor = copy_of(row);
+    let was_aborted =
+        tombstone_of(&copy.placed, &evidence).is_some() || copy.age() > successor.age();
+    let claim =
+        if was_aborted { gone } else { Claim::MovedAway { copy: copy.clone(), length: u64::MAX } };
+    let Evidence { cluster, state_epoch, generation, .. } = evidence;
+    let state = StateId { cluster, state_epoch, generation };
+    Ok(Superseded { claim, owner: row.owner.clone(), successor, state })
+}
+
 /// Reads the local state and checks every precondition for trusting it.
 pub(super) fn trusted_evidence(
     claim: &Claim,
@@ -61,10 +94,13 @@ pub(super) fn trusted(evidence: &Evidence) -> Result<(), Keep> {
 }
 
 /// The store, the partition storage and the resource must belong to one cluster. A newly
-/// bootstrapped cluster has no record of an earlier cluster's data.
+/// bootstrapped cluster has no record of an earlier cluster's data. The exception is an old copy from
+/// before a restore, which only a comparison can remove.
 fn own_cluster(claim: &Claim, evidence: &Evidence, status: &RuntimeStatus) -> Result<(), Keep> {
     let mine = evidence.cluster;
-    for found in [claim.subject().cluster, status.cluster] {
+    let is_old_copy = claim.copy().is_some_and(|copy| successor(copy, evidence).is_some());
+    let subject = if is_old_copy { mine } else { claim.subject().cluster };
+    for found in [subject, status.cluster] {
         if found != mine {
             return Err(Keep::OtherCluster { found, mine });
         }
@@ -114,7 +150,7 @@ pub fn judge(claim: &Claim, evidence: &Evidence) -> Result<Verdict, Keep> {
     match claim {
         Claim::Gone(stamp) => gone(stamp, evidence),
         Claim::CopyGone(copy) => copy_gone(copy, evidence),
-        Claim::MovedAway { copy, length } => moved_away(copy, *length, evidence),
+        Claim::MovedAway { .. } => Err(Keep::NotCompared),
         Claim::Current { attachment, file } => current(attachment, file.as_ref(), evidence),
     }
 }
@@ -148,56 +184,45 @@ fn is_live(stamp: &Stamp, evidence: &Evidence) -> bool {
     evidence.live.contains(stamp)
 }
 
+/// The metadata alone can release only the copies of a deleted topic. It cannot know which bytes an
+/// owner has now, so even the target of an aborted move may be the last copy.
 fn copy_gone(copy: &CopyStamp, evidence: &Evidence) -> Result<Verdict, Keep> {
-    match gone(&copy.topic, evidence) {
-        Ok(Verdict::Live { .. }) => gone(&copy.placed, evidence),
-        verdict => verdict,
+    if successor(copy, evidence).is_some() {
+        return Err(Keep::NotCompared);
+    }
+    match gone(&copy.topic, evidence)? {
+        Verdict::Live { .. } => match gone(&copy.placed, evidence)? {
+            live @ Verdict::Live { .. } => Ok(live),
+            _ => Err(Keep::NoOwner("the partition has none".to_owned())),
+        },
+        verdict => Ok(verdict),
     }
 }
 
-/// A copy has moved away only if the current placement is newer, has a different owner and has at
-/// least as many records, and no move since the copy's placement was forced.
-fn moved_away(copy: &CopyStamp, length: u64, evidence: &Evidence) -> Result<Verdict, Keep> {
-    let row = evidence.placement.as_ref().ok_or(Keep::NoOwner)?;
-    of_the_same_topic(copy, row)?;
-    newer_placement(copy, row)?;
-    another_owner(copy, row)?;
-    long_enough(length, row)?;
-    not_forced(copy, row)?;
-    Ok(Verdict::Moved { incarnation: row.stamp.incarnation, length: row.length })
+/// The placement of the copy's partition, if the topic is live and the copy is neither the owner's
+/// nor the target of a move.
+///
+/// A copy from a history that a restore has lost has no successor until a repair has placed its
+/// partition again. Until then, it is evidence for that repair.
+fn successor<'a>(copy: &CopyStamp, evidence: &'a Evidence) -> Option<&'a Placement> {
+    let row = evidence.placement.as_ref().filter(|row| is_live(&row.topic, evidence))?;
+    let owned = copy_of(row);
+    let is_known_to_state = copy.cluster() == evidence.cluster
+        && copy.placed.epoch == evidence.state_epoch
+        && copy.placed.incarnation <= evidence.applied.0;
+    let has_ended = copy.age() < owned.age()
+        || is_known_to_state
+        || tombstone_of(&copy.placed, evidence).is_some();
+    let is_old = has_ended && copy.age() != owned.age() && !is_live(&copy.placed, evidence);
+    (is_old && copy.is_of_partition(&owned)).then_some(row)
 }
 
-fn of_the_same_topic(copy: &CopyStamp, row: &Placement) -> Result<(), Keep> {
-    same_epoch(copy.placed.epoch, row.stamp.epoch)?;
-    if row.topic == copy.topic && row.partition == copy.partition {
-        return Ok(());
-    }
-    Err(Keep::NoOwner)
-}
-
-/// Compares placements instead of owners, because a partition can return to the same node.
-fn newer_placement(copy: &CopyStamp, row: &Placement) -> Result<(), Keep> {
-    let (placed, mine) = (row.stamp.incarnation, copy.placed.incarnation);
-    if placed > mine { Ok(()) } else { Err(Keep::NotNewer { placed, mine }) }
-}
-
-fn another_owner(copy: &CopyStamp, row: &Placement) -> Result<(), Keep> {
-    if row.owner.volume == copy.volume { Err(Keep::OwnPartition) } else { Ok(()) }
-}
-
-/// The new owner must have reported at least as many records as this copy has.
-const fn long_enough(length: u64, row: &Placement) -> Result<(), Keep> {
-    if row.length >= length {
-        return Ok(());
-    }
-    Err(Keep::Shorter { reported: row.length, mine: length })
-}
-
-/// A forced move does not wait for the old owner, which may have the only copy of the last records.
-fn not_forced(copy: &CopyStamp, row: &Placement) -> Result<(), Keep> {
-    match row.forced_at {
-        Some(at) if at > copy.placed.incarnation => Err(Keep::Forced { at }),
-        _ => Ok(()),
+fn copy_of(row: &Placement) -> CopyStamp {
+    CopyStamp {
+        volume: row.owner.volume,
+        topic: row.topic.clone(),
+        partition: row.partition,
+        placed: row.stamp.clone(),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Permits. Only the guard creates them, and every destructive operation requires one.
 
+use super::cover::Coverage;
 use super::inquiry::{Inquiry, LeaderResponse};
 use super::local::same_epoch;
 use super::{AppliedCaughtUp, Claim, Keep, Verdict};
-use crate::metadata::{Evidence, Metadata};
+use crate::metadata::{Evidence, Metadata, StateId};
 use holdfast_consensus::{ClusterId, Index, MemberId, Term};
 
 /// The evidence for a permit. It is recorded next to the destroyed data.
@@ -27,6 +28,15 @@ pub enum Proof {
         /// As of this index.
         index: Index,
     },
+    /// Compared with the durable copy of the partition's owner.
+    Covered {
+        /// The owner.
+        owner: String,
+        /// Its placement.
+        placement: u64,
+        /// The number of bytes that were compared.
+        bytes: u64,
+    },
 }
 
 impl std::fmt::Display for Proof {
@@ -37,6 +47,9 @@ impl std::fmt::Display for Proof {
             }
             Self::Confirmed { verdict, leader, term, index } => {
                 write!(f, "leader {leader} of {term} at {index} says that it {verdict}")
+            }
+            Self::Covered { owner, placement, bytes } => {
+                write!(f, "{owner} has all its {bytes} bytes in placement {placement}")
             }
         }
     }
@@ -56,13 +69,16 @@ pub struct Permit {
     state: (ClusterId, u64),
     /// Generation of the store, if the claim could change back.
     generation: Option<u64>,
+    /// What was compared, if this is the permit for a copy of a live topic.
+    coverage: Option<Coverage>,
 }
 
 impl Permit {
     pub(super) fn proved(claim: Claim, evidence: &Evidence, verdict: Verdict) -> Self {
         let generation = (!claim.is_monotone()).then_some(evidence.generation);
         let proof = Proof::Local { verdict, applied: evidence.applied };
-        Self { claim, proof, state: (evidence.cluster, evidence.state_epoch), generation }
+        let state = (evidence.cluster, evidence.state_epoch);
+        Self { claim, proof, state, generation, coverage: None }
     }
 
     pub(super) fn confirmed(
@@ -73,7 +89,22 @@ impl Permit {
         debug_assert!(caught_up.applied() >= response.index);
         let state = inquiry.state();
         let generation = Some(inquiry.generation());
-        Self { claim: inquiry.into_claim(), proof: response.proof(), state, generation }
+        let claim = inquiry.into_claim();
+        Self { claim, proof: response.proof(), state, generation, coverage: None }
+    }
+
+    pub(super) const fn covered(
+        claim: Claim,
+        proof: Proof,
+        state: StateId,
+        coverage: Coverage,
+    ) -> Self {
+        let state = (state.cluster, state.state_epoch);
+        Self { claim, proof, state, generation: None, coverage: Some(coverage) }
+    }
+
+    pub(crate) const fn coverage(&self) -> Option<&Coverage> {
+        self.coverage.as_ref()
     }
 
     /// The granted claim.

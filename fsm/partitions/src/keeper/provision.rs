@@ -47,10 +47,6 @@ enum Source {
 /// a later loss of that directory goes unnoticed, so this window must not grow with the pass.
 const UNRECORDED_MAX: usize = 256;
 
-const fn age(copy: &CopyStamp) -> (u64, u64) {
-    (copy.placed.epoch, copy.placed.incarnation)
-}
-
 impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     /// Adopts the directories that exist for these copies, and creates at most `creates` others. `wanted` must have
     /// every copy of this node that is not newer than its newest.
@@ -72,13 +68,11 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         let stock = self.stock(live.values().flatten())?;
         let (mut inventory, mut result) = (stored.clone(), Shortfall::default());
         let mut unrecorded = 0;
-        wanted.sort_by_key(|it| age(&it.copy));
+        wanted.sort_by_key(|it| it.copy.age());
         for wanted @ Wanted { copy, length } in &wanted {
             let (place, is_inherited) = (Place::of(copy), copy.placed.epoch != epoch);
             let origin = origin_of(copy);
             let source = match live.get(&place) {
-                // Its broker has closed it, because the partition moved after the backup.
-                Some(_) if is_inherited && self.host.length(&place) > Some(0) => Source::Lost,
                 Some(Ok(found)) if found == copy => Source::Present,
                 Some(_) => Source::Adopt(place.clone()),
                 None => {
@@ -102,11 +96,8 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 Err(why) => {
                     (result.pending, result.failed) = (result.pending + 1, result.failed.or(why))
                 }
-                Ok(_) if length.is_none() => {}
-                Ok(true) => inventory
-                    .inherited
-                    .extend(is_inherited.then_some((epoch, copy.placed.incarnation))),
-                Ok(false) => result.lost.push(copy.clone()),
+                Ok(false) if length.is_some() => result.lost.push(copy.clone()),
+                Ok(_) => {}
             }
             // The placements of an earlier epoch may come in several passes, so no record is started for them.
             if result.pending == 0
@@ -118,15 +109,6 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             if unrecorded == UNRECORDED_MAX {
                 unrecorded = 0;
                 result.failed = result.failed.or(self.storage.store_inventory(&inventory).err());
-            }
-        }
-        let left = live
-            .values()
-            .flatten()
-            .filter(|it| stored.inherited.contains(&(epoch, it.placed.incarnation)));
-        for copy in left.filter(|it| it.placed.epoch != epoch) {
-            if let Err(why) = self.release_inherited(copy, epoch) {
-                self.first_failure()(&Place::of(copy).to_string(), &why);
             }
         }
         if inventory != stored {
@@ -162,7 +144,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             let found = stock.get(&(of.topic.incarnation, of.partition)).into_iter().flatten();
             found.filter(move |(found, _)| found.has_partition_of(of))
         });
-        match (related.clone().find(|(it, _)| age(it) == age(copy)), length) {
+        match (related.clone().find(|(it, _)| it.age() == copy.age()), length) {
             // A restore has undone its deletion. After a move, another node has the later records instead.
             (Some((_, true)), _) => Source::Adopt(Place::of(copy)),
             (_, None) => Source::Empty,
@@ -171,9 +153,9 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
                 let is_chosen = |it: &CopyStamp| it.placed.incarnation == origin.placed.incarnation;
                 related
                     .map(|(it, _)| it)
-                    .filter(|it| age(it) < age(copy) && is_ours(it.cluster()))
+                    .filter(|it| it.age() < copy.age() && is_ours(it.cluster()))
                     .filter(|it| is_chosen(it) || !self.storage.is_unused(&Place::of(it)))
-                    .max_by_key(|it| (is_chosen(it), age(it)))
+                    .max_by_key(|it| (is_chosen(it), it.age()))
                     .map_or(Source::Empty, |it| Source::Adopt(Place::of(it)))
             }
             _ => Source::Lost,
@@ -187,7 +169,7 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         origin: &CopyStamp,
         copy: &CopyStamp,
     ) -> Result<bool, Option<PlaneError>> {
-        match self.storage.adopt(from, [origin, copy], true) {
+        match self.storage.adopt(from, [origin, copy]) {
             Ok(()) => self.host.done(Event::PutBack(&Place::of(copy))),
             Err(Keep::InUse) => return Err(None),
             Err(Keep::Disk(why)) => return Err(Some(PlaneError::Disk(why))),
@@ -196,22 +178,5 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             Err(why) => return Err(Some(PlaneError::Disk(format!("cannot adopt {from}: {why}")))),
         }
         Ok(true)
-    }
-
-    /// The guard quarantines a copy from before a restore, because it may belong to the lost history. This one was the
-    /// owner afterwards. So once it has moved away and is closed, it gets the current epoch, and the usual rules apply.
-    fn release_inherited(&self, copy: &CopyStamp, epoch: u64) -> Result<(), Keep> {
-        let later = self.later_placement(copy)?;
-        let Some(row) = later.filter(|it| it.forced_at <= Some(copy.placed.incarnation)) else {
-            return Ok(());
-        };
-        self.record_handover(copy, &row)?;
-        let place = Place::of(copy);
-        if row.stamp.epoch != epoch || self.host.length(&place).is_none() {
-            return Ok(());
-        }
-        let mut current = copy.clone();
-        current.placed.epoch = epoch;
-        self.storage.adopt(&place, [copy, &current], false)
     }
 }

@@ -3,7 +3,7 @@
 use super::files::{self, Checksummed};
 use super::layout::{TMP_DIR, TOPICS_DIR, TRASH_DIR, stamp_file};
 use super::trash::Reason;
-use super::{Lease, PartitionStorage, Place, PlaneError, consume, disk};
+use super::{Area, Lease, PartitionStorage, Place, PlaneError, consume, disk};
 use crate::guard::{Claim, Guard, Keep, Permit, Proof, RuntimeStatus};
 use crate::metadata::Metadata;
 use crate::stamp::CopyStamp;
@@ -90,12 +90,58 @@ impl<D: Disk> PartitionStorage<D> {
         self.retry_failed_sync()?;
         let names = self.disk.list(TOPICS_DIR)?.into_iter();
         Ok(names
-            .map(|name| {
+            .filter_map(|name| {
                 let place = Place::named(name);
-                let stamp = self.stamp_in(&place.dir()).and_then(|copy| in_place(copy, &place));
-                Found { place, stamp }
+                let stamp = self.listed_stamp(&place.dir())?;
+                Some(Found { stamp: stamp.and_then(|copy| in_place(copy, &place)), place })
             })
             .collect())
+    }
+
+    /// Reads the stamp of a directory from a listing. Returns `None` if the directory has gone since.
+    pub(super) fn listed_stamp(&self, dir: &str) -> Option<Result<CopyStamp, Keep>> {
+        let stamp = self.stamp_in(dir);
+        let has_gone = stamp.is_err() && matches!(exists(&self.disk, dir), Ok(false));
+        (!has_gone).then_some(stamp)
+    }
+
+    /// Finds exactly this copy.
+    pub(crate) fn area_of(&self, copy: &CopyStamp) -> Result<Area, Keep> {
+        self.retry_failed_sync().map_err(disk)?;
+        for area in [Area::Topics, Area::Trash] {
+            let dir = area.dir(&Place::of(copy));
+            if exists(&self.disk, &dir).map_err(disk)? {
+                return self.same_stamp(&dir, copy).map(|()| area);
+            }
+        }
+        Err(Keep::StampChanged)
+    }
+
+    /// True if exactly this copy is here, and not in the trash.
+    pub(crate) fn has_copy(&self, copy: &CopyStamp) -> Result<bool, Keep> {
+        match self.area_of(copy) {
+            Ok(area) => Ok(area == Area::Topics),
+            Err(Keep::StampChanged) => Ok(false),
+            Err(why) => Err(why),
+        }
+    }
+
+    /// Checks that a permit's comparison, if it needed one, is still true of the copy in `area`.
+    pub(super) fn still_covered(
+        &self,
+        permit: &Permit,
+        place: &Place,
+        area: Area,
+    ) -> Result<(), Keep> {
+        let Some(coverage) = permit.coverage() else { return Ok(()) };
+        if coverage.area != area {
+            return Err(Keep::WrongPermit);
+        }
+        let has_returned = area == Area::Trash && coverage.returns != self.returns();
+        if has_returned || self.broker_files(&area.dir(place)).map_err(disk)? != coverage.files {
+            return Err(Keep::Changed);
+        }
+        Ok(())
     }
 
     /// Returns a lease for writing to a copy.
@@ -135,49 +181,20 @@ impl<D: Disk> PartitionStorage<D> {
         if found == *copy { Ok(()) } else { Err(Keep::StampChanged) }
     }
 
-    /// Moves a copy to the trash because its topic was deleted or its move was aborted.
+    /// Moves a copy to the trash, because its topic was deleted or another copy covers it.
     ///
     /// # Errors
     /// [`Keep`]: the copy stays as it is.
     pub fn trash(&self, permit: Permit, view: &dyn Metadata) -> Result<Place, Keep> {
-        let Claim::CopyGone(copy) = permit.claim().clone() else { return Err(Keep::WrongPermit) };
-        self.trash_copy(permit, &copy, view, || Ok(()))
-    }
-
-    /// Moves a copy to the trash because its partition moved away. `length` counts the copy's
-    /// records after its writers are closed. The copy must not have grown since the permit was
-    /// requested.
-    ///
-    /// # Errors
-    /// [`Keep`]: the copy stays as it is.
-    pub fn trash_moved(
-        &self,
-        permit: Permit,
-        view: &dyn Metadata,
-        length: impl FnOnce() -> Result<u64, Keep>,
-    ) -> Result<Place, Keep> {
-        let Claim::MovedAway { copy, length: permitted } = permit.claim().clone() else {
-            return Err(Keep::WrongPermit);
-        };
-        self.trash_copy(permit, &copy, view, || {
-            if length()? <= permitted { Ok(()) } else { Err(Keep::Changed) }
-        })
-    }
-
-    fn trash_copy(
-        &self,
-        permit: Permit,
-        copy: &CopyStamp,
-        view: &dyn Metadata,
-        final_check: impl FnOnce() -> Result<(), Keep>,
-    ) -> Result<Place, Keep> {
+        let copy = permit.claim().copy().ok_or(Keep::WrongPermit)?;
         let place = Place::of(copy);
         self.locked(&copy.topic.name, || {
             self.same_stamp(&place.dir(), copy)?;
             permit.still_stands(view)?;
             // If a write is in progress, the gate stays closed so that the next pass can succeed.
             self.gates.close(&place)?;
-            let moved = final_check().and_then(|()| self.move_to_trash(&place, &permit));
+            let moved = (self.still_covered(&permit, &place, Area::Topics))
+                .and_then(|()| self.move_to_trash(&place, &permit));
             match (&moved, exists(&self.disk, &place.dir())) {
                 (Err(_), Ok(true)) => self.gates.open(&place),
                 (_, Ok(false)) => self.gates.forget(&place),

@@ -132,13 +132,33 @@ impl<D: Disk> PartitionStorage<D> {
                 match self
                     .store_history(copy, &Stored { cluster: copy.cluster(), history }.encode()?)
                 {
-                    // A partition must be able to leave a full disk. Its broker still closes the copy afterwards.
+                    // A partition must be able to leave a full disk. The move is recorded once there is space.
                     Err(error) if is_full(&error) && was_open && is_open => {}
                     written => written?,
                 }
             }
             Ok(!stored.is_some_and(|it| it.contradicts(&sighting.shown)))
         })
+    }
+
+    /// Records that the placement `successor` has taken over from a copy, unless the start of its move was recorded. That
+    /// is not so after a forced move, or on a full disk. Without a record, a restore could serve the copy again.
+    pub(crate) fn record_departure(
+        &self,
+        copy: &CopyStamp,
+        successor: &CopyStamp,
+    ) -> Result<(), PlaneError> {
+        let stored = self.history(copy)?;
+        if stored.is_some_and(|it| it.stage != Stage::Opened { successor: None }) {
+            return Ok(());
+        }
+        let applied = successor.placed.incarnation;
+        let shown = CopyHistory {
+            stage: Stage::Opened { successor: Some(applied) },
+            forced_at: stored.and_then(|it| it.forced_at),
+            epoch: successor.placed.epoch,
+        };
+        self.record(copy, Sighting { shown, applied }).map(drop)
     }
 
     fn store_history(&self, copy: &CopyStamp, bytes: &[u8]) -> std::io::Result<()> {

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Inventory {
     /// For each state epoch, the incarnation up to which every placement on this volume has had its directory.
     pub(crate) created: BTreeMap<u64, u64>,
-    /// The placements of earlier epochs that this volume has owned after a restore: the new epoch and their incarnation.
-    pub(crate) inherited: BTreeSet<(u64, u64)>,
+    /// Only release 0.2.0 and earlier use this. It is part of the format.
+    inherited: BTreeSet<(u64, u64)>,
     /// Its earlier owners, oldest first. They may take it back.
     ///
     /// Release 0.1.6 has a set here. That has the same encoding, but is written in the order of the ids.

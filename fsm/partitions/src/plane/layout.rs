@@ -3,19 +3,18 @@
 //! | path under `data/` | content |
 //! |---|---|
 //! | `volume` | the cluster, node and volume id that the directory belongs to |
-//! | `inventory` | for each state epoch, the newest placement that has had a directory; the placements inherited in a restore; earlier owners |
+//! | `inventory` | for each state epoch, the newest placement that has had a directory; earlier owners |
 //! | `history/TOPIC-N-PLACEMENT` | whether a copy was opened for clients, the placement that it came from or may have moved to, its last forced move, and the state epoch; absent for a first placement that never moved |
 //! | `topics/PLACE/stamp` | the volume, topic, partition and placement; written before the first record, in the same directory as the records |
-//! | `topics/PLACE/closed` | the record count as text; written by the broker after its last write |
-//! | `topics/PLACE/holdfast-handover` | the placement, and the lowest record count that a later owner reported; only if the copy was longer or not closed yet |
+//! | `topics/PLACE/holdfast-ignore` | text; written by the broker, to exempt files from a comparison |
+//! | `topics/PLACE/closed`, `topics/PLACE/holdfast-handover` | record counts for release 0.2.0 and earlier; never read |
 //! | `topics/PLACE/in-use` | empty; written by an embedded broker's node before it accepts the first record |
 //! | `topics/PLACE/cursor-CHILD` | the attachment, the parent and the next record |
 //! | `trash/PLACE`, `trash/PLACE.reason` | a deleted directory, and the claim, proof, count and content recorded for it |
 //! | `trash/note-N.reason` | a note about a replaced cursor or discarded records |
 //! | `tmp/` | directories that are being created or deleted; emptied at every open |
 //!
-//! `closed` is text, and `in-use` is empty. The other small files have the checksummed layout of
-//! `files.rs`.
+//! The node's other small files have the checksummed layout of `files.rs`.
 //!
 //! PLACE is `INCARNATION-EPOCH.GROUP-pPARTITION-mMOVE.EPOCH-name`:
 //!
@@ -41,13 +40,13 @@ pub(super) const TRASH_DIR: &str = "data/trash";
 pub(super) const TMP_DIR: &str = "data/tmp";
 /// Its directories, parents first.
 pub const DATA_DIRS: [&str; 4] = [DATA_DIR, TOPICS_DIR, TRASH_DIR, TMP_DIR];
-const STAMP_FILE: &str = "stamp";
-/// The file in which a broker stores a copy's record count once it has stopped writing to it.
+/// The file that identifies a copy.
 #[doc(hidden)]
-pub const CLOSED_FILE: &str = "closed";
-/// The file in which the node stores the record count that a later owner reported.
-#[doc(hidden)]
-pub const HANDOVER_FILE: &str = "holdfast-handover";
+pub const STAMP_FILE: &str = "stamp";
+/// The file in which a broker declares its indexes and its retention.
+pub const DECLARATION_FILE: &str = "holdfast-ignore";
+/// The files in which brokers and nodes of earlier releases store record counts.
+pub(super) const LENGTH_FILES: [&str; 2] = ["closed", "holdfast-handover"];
 const REASON: &str = ".reason";
 const NOTE: &str = "note-";
 /// Longest part of a topic's name in a path, in bytes.
@@ -71,7 +70,7 @@ impl Place {
         ))
     }
 
-    pub(super) const fn named(name: String) -> Self {
+    pub(crate) const fn named(name: String) -> Self {
         Self(name)
     }
 
@@ -103,12 +102,29 @@ impl fmt::Display for Place {
     }
 }
 
+/// Adds to the name of a copy's directory what the commands call that copy, such as `orders/0@57`.
+#[doc(hidden)]
+#[must_use]
+pub fn describe(directory: &str) -> String {
+    let label = || {
+        let (partition, rest) = directory.split_once("-p")?.1.split_once("-m")?;
+        let (placement, topic) = rest.split_once('-')?;
+        let placement = u64::from_str_radix(placement.split_once('.')?.0, 16).ok()?;
+        Some(format!("{topic}/{}@{placement}", partition.parse::<u32>().ok()?))
+    };
+    let name = directory.escape_debug();
+    label().map_or_else(|| name.to_string(), |label| format!("{name} ({})", label.escape_debug()))
+}
+
 pub(super) fn stamp_file(dir: &str) -> String {
     format!("{dir}/{STAMP_FILE}")
 }
 
-pub(super) fn handover_file(dir: &str) -> String {
-    format!("{dir}/{HANDOVER_FILE}")
+/// True for a path within a copy that holds no records, because its name is reserved.
+pub(super) fn is_reserved(path: &str) -> bool {
+    [STAMP_FILE, DECLARATION_FILE].contains(&path)
+        || LENGTH_FILES.contains(&path)
+        || child_of_cursor(path).is_some()
 }
 
 /// Incarnation, epoch and group of the child whose cursor has this name.

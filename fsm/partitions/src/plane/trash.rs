@@ -3,7 +3,7 @@
 
 use super::files::{self, Checksummed};
 use super::layout::{TMP_DIR, TOPICS_DIR, TRASH_DIR, note_name, note_number, reason_of};
-use super::{PartitionStorage, Place, PlaneError, consume, disk};
+use super::{Area, PartitionStorage, Place, PlaneError, consume, disk};
 use crate::guard::{Claim, Keep, Permit, Verdict, local};
 use crate::metadata::Metadata;
 use crate::stamp::CopyStamp;
@@ -41,6 +41,13 @@ impl Reason {
         matches!(self.claim, Claim::MovedAway { .. })
     }
 
+    /// True if the copy has moved, and its next owner had all of its bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn was_compared(&self) -> bool {
+        matches!(self.claim, Claim::MovedAway { length: u64::MAX, .. })
+    }
+
     pub(super) fn of(permit: &Permit, count: u64, content: Vec<u8>) -> Self {
         let claim = match permit.claim() {
             Claim::Current { file: Some(file), .. } => Claim::Gone(file.clone()),
@@ -75,9 +82,9 @@ impl<D: Disk> PartitionStorage<D> {
                 all.push(Trashed { name, copy: None, reason });
             } else if reason_of(&name).is_none() {
                 let place = Place::named(name.clone());
-                let copy = Some(self.stamp_in(&place.trash_dir()));
+                let Some(copy) = self.listed_stamp(&place.trash_dir()) else { continue };
                 let reason = self.reason(&place.reason_name());
-                all.push(Trashed { name, copy, reason });
+                all.push(Trashed { name, copy: Some(copy), reason });
             }
         }
         Ok(all)
@@ -104,20 +111,33 @@ impl<D: Disk> PartitionStorage<D> {
             if self.reason(&place.reason_name()).is_ok_and(|it| it.has_moved()) {
                 local::same_epoch(copy.placed.epoch, view.state_id()?.state_epoch)?;
             }
-            if exists(&self.disk, &place.dir()).map_err(disk)? {
-                return Err(Keep::Occupied);
-            }
-            self.disk.rename(&place.trash_dir(), &place.dir()).map_err(disk)?;
-            self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)?;
-            self.remove_reason(&place)?;
-            self.forget(&place.to_string());
-            Ok(())
+            self.move_from_trash(&place)
         })?;
         Ok(place)
     }
 
-    /// Permanently removes a copy from the trash. Its deletion must be proved again, and this
-    /// process must have seen it there for `delay`.
+    /// Restores an old copy that its partition's owner no longer covers.
+    pub(crate) fn put_back_uncovered(&self, copy: &CopyStamp) -> Result<(), Keep> {
+        let place = Place::of(copy);
+        self.locked(&copy.topic.name, || {
+            self.same_stamp(&place.trash_dir(), copy)?;
+            self.move_from_trash(&place)
+        })
+    }
+
+    fn move_from_trash(&self, place: &Place) -> Result<(), Keep> {
+        if exists(&self.disk, &place.dir()).map_err(disk)? {
+            return Err(Keep::Occupied);
+        }
+        self.count_return();
+        self.disk.rename(&place.trash_dir(), &place.dir()).map_err(disk)?;
+        self.forget(&place.to_string());
+        self.sync_rename([TOPICS_DIR, TRASH_DIR]).map_err(disk)?;
+        self.remove_reason(place)
+    }
+
+    /// Permanently removes a copy from the trash. It needs a new permit, and this process must have
+    /// seen it there for `delay`. A comparison counts only if it started in the trash.
     ///
     /// # Errors
     /// [`Keep`]: it stays in the trash.
@@ -134,6 +154,7 @@ impl<D: Disk> PartitionStorage<D> {
             self.same_stamp(&place.trash_dir(), &copy)?;
             permit.still_stands(view)?;
             self.old_enough(&place.to_string(), now, delay)?;
+            self.still_covered(&permit, &place, Area::Trash)?;
             let tmp = format!("{TMP_DIR}/{}", self.number());
             self.disk.rename(&place.trash_dir(), &tmp).map_err(disk)?;
             self.sync_rename([TRASH_DIR, TMP_DIR]).map_err(disk)?;

@@ -66,20 +66,6 @@ impl RealDisk {
             Err(e) => Err(with_context("stat", &path, &e)),
         }
     }
-
-    /// The number of entries in a directory. Unlike [`Disk::list`], this includes names that are not UTF-8.
-    ///
-    /// # Errors
-    /// Any I/O error.
-    #[doc(hidden)]
-    pub fn count(&self, dir: &str) -> io::Result<usize> {
-        if let Some(memory) = &self.memory {
-            return Ok(memory.list(dir)?.len());
-        }
-        let path = self.path(dir)?;
-        let count = || fs::read_dir(&path)?.try_fold(0, |count, entry| entry.map(|_| count + 1));
-        count().map_err(|e| with_context("list", &path, &e))
-    }
 }
 
 /// An open file of a [`RealDisk`].

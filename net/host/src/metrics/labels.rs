@@ -47,7 +47,7 @@ const COUNTERS: &[(&str, &str, &[&str])] = &[
     ("holdfast_logins_total", "outcome", &["right", "wrong"]),
     ("holdfast_confirmations_total", "verdict", &["gone", "live", "unknown"]),
     ("holdfast_copies_total", "event", &["created", "trashed", "put_back", "reaped"]),
-    ("holdfast_permits_total", "line", &["local", "leader"]),
+    ("holdfast_permits_total", "line", &["local", "leader", "comparison"]),
     ("holdfast_events_total", "kind", EventKind::LABELS),
     ("holdfast_events_total", "kind", &[CALLER_LEFT]),
     ("holdfast_dropped_total", "reason", Dropped::LABELS),

@@ -161,6 +161,16 @@ impl Caller {
         }
     }
 
+    /// Rejects every caller but another member of the cluster.
+    pub fn must_be_member(&self) -> Result<(), Error> {
+        match self.who {
+            Principal::Member(_) => Ok(()),
+            Principal::Anybody | Principal::User { .. } | Principal::Owner => {
+                Err(Error::forbidden("permission denied: only the cluster's members may ask this"))
+            }
+        }
+    }
+
     /// Rejects a caller that has no credentials of its own.
     pub fn must_be_user(&self) -> Result<(), Error> {
         match self.who {

@@ -2,7 +2,7 @@
 
 use super::{in_directory, storage};
 use crate::error::{Error, Kind};
-use crate::node::copy::{CLOSED, has_file};
+use crate::node::copy::has_file;
 use crate::node::{Node, Partitions};
 use holdfast_env as env;
 use holdfast_fsm::records::{CopyStamp, Link};
@@ -100,19 +100,6 @@ impl LocalCopy {
     pub(super) async fn set_state(&self, state: State) {
         let _exclusive = self.gate.write().await;
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
-    }
-
-    /// Removes a recorded length, which new records would make too small. Only a copy that was restored from the trash
-    /// or used by another kind of broker has one.
-    pub(super) async fn forget_length(self: &Arc<Self>) -> Result<(), Error> {
-        let remove = |directory: &Path| {
-            let disk = env::open_disk(directory)?;
-            match disk.unlink(CLOSED) {
-                Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-                removed => removed.and_then(|()| disk.sync_dir("")),
-            }
-        };
-        self.read(remove).await?.map_err(storage)
     }
 
     /// Runs `work` on a blocking thread. The directory stays in place meanwhile.

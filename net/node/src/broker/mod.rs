@@ -38,7 +38,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// and may be bytes.
 pub trait Records: Send + Sync + 'static {
     /// Returns the number of records in a copy. It runs on a blocking thread, possibly during a write, and must count
-    /// only records that are complete and durable. It is also called for old copies that no event has reported.
+    /// only records that are complete and durable. A repair also calls it for old copies.
     ///
     /// # Errors
     /// The copy cannot be read. The node tries again.
@@ -168,7 +168,6 @@ impl<R: Records> Scanner<R> {
     async fn run(mut self) {
         let (protocol, mut scanned) = (Arc::clone(&self.protocol), None);
         let Protocol { node, view, .. } = &*protocol;
-        spawn_critical("old partition copies", Arc::clone(&protocol).close_old_copies(self.serves));
         while !node.published().is_ending() {
             let (started, version) =
                 (clock::instant(), (view.placement_changes(), Arc::clone(&node.report().lost)));

@@ -8,14 +8,14 @@
 //! 4. It proposes to complete the move, once the target reports a durable copy of the same length.
 //! 5. After that proposal, only step 1 can open the copy again. A completion names its move, so it has no effect after
 //!    an abort. A restarted owner may have proposed one, so it aborts a move that keeps failing.
-//! 6. Once the partition has a newer placement, the old copy's length is recorded. The guard compares the two lengths
-//!    before it permits the removal.
+//! 6. Once the partition has a newer placement, the node compares the two copies. The guard permits the removal of the
+//!    old one only if the new one has every byte of it.
 
 use super::copy::{LocalCopy, State};
-use super::{Batch, Listing, Records, blocking, copy_name, in_directory, storage};
+use super::{Batch, Listing, Records, copy_name, storage};
 use crate::error::{Error, Kind};
 use crate::node::copy::wanted;
-use crate::node::{Node, Partitions, Published};
+use crate::node::{Node, Partitions};
 use crate::store;
 use holdfast_controller::moves::{abort, complete};
 use holdfast_env::{self as env, Interrupted};
@@ -23,8 +23,6 @@ use holdfast_fsm::records::{Assignment, CopyStamp};
 use holdfast_fsm::{Answer, View};
 use holdfast_host::clock;
 use holdfast_host::internal::{LogLimiter, spawn_critical};
-use holdfast_partitions::plane::PlaneError;
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,8 +38,6 @@ const CALL_TIMEOUT_MS: Option<u64> = Some(2_000);
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// A paused owner aborts a move that fails after this long. It is also the timeout of an empty batch.
 const ABORT_AFTER: Duration = Duration::from_secs(15);
-/// The interval at which the directories are searched for old copies.
-const CLOSE_EVERY: Duration = Duration::from_secs(10);
 /// How often the owner sends its new records before it pauses. Each round shortens the pause.
 const OPEN_ROUNDS: usize = 3;
 
@@ -76,11 +72,6 @@ impl<R: Records> Protocol<R> {
                     () = protocol.follow(&copy, &row) => {}
                 }
             }
-            if copy.state().is_writable() {
-                copy.set_state(State::Paused).await;
-            }
-            // The broker releases its files when the copy is gone, so it is asked for the length first.
-            protocol.close(copy.stamp()).await;
             copy.set_state(State::Gone).await;
             protocol.listing.send_modify(|all| drop(all.remove(&key)));
         });
@@ -145,7 +136,6 @@ impl<R: Records> Protocol<R> {
                 // The scanner cancels this step when it sees the same change. A move that is aborted first is a retry.
                 return Err(Error::unavailable("its placement has changed"));
             }
-            copy.forget_length().await?;
         }
         self.set(copy, State::Open).await;
         Ok(())
@@ -219,8 +209,8 @@ impl<R: Records> Protocol<R> {
         }
         if batch.records.start > length {
             return Err(Error::conflict(format!(
-                "{} reports {} records, but this copy has only {length}; that may be the only copy of the rest, so \
-                 save its directory before you abort the move",
+                "{} reports {} records, but this copy has only {length}, so this node has lost records. Abort the \
+                 move; the target then keeps its copy, and `holdfast health` shows how to continue from it",
                 batch.to, batch.records.start
             )));
         }
@@ -254,57 +244,6 @@ impl<R: Records> Protocol<R> {
             Ok(view.assignment(&topic.name, partition)?.value.filter(|row| row.topic == topic))
         };
         store::reading(&self.view, read).await?
-    }
-
-    /// Step 6, for a copy that accepts no writes.
-    async fn close(&self, copy: &CopyStamp) {
-        if let Err(why) = self.record_length(copy).await {
-            self.report(&format!("cannot close the old copy of {}", copy.placed.name), &why);
-        }
-    }
-
-    async fn record_length(&self, copy: &CopyStamp) -> Result<(), Error> {
-        let row = self.placement(copy).await?;
-        if row.is_none_or(|row| row.stamp.incarnation <= copy.placed.incarnation) {
-            return Ok(());
-        }
-        let (partitions, records) = (self.partitions.clone(), Arc::clone(&self.records));
-        let copy = copy.clone();
-        in_directory(&self.node, move || {
-            let _pin = match partitions.plane().lease(&copy).and_then(|lease| lease.enter()) {
-                Err(PlaneError::Missing(_) | PlaneError::Closed(_)) => return Ok(()),
-                pin => pin.map_err(storage)?,
-            };
-            let length = records.length(&partitions.directory(&copy));
-            length.and_then(|length| partitions.close(&copy, length)).map_err(storage)
-        })
-        .await
-    }
-
-    /// Repeats step 6 for the copies without a task, until the node stops. They moved away while the node was down, or
-    /// their task failed to close them.
-    pub(super) async fn close_old_copies(self: Arc<Self>, serves: fn(&str) -> bool) {
-        let state = &self.node.host.primary.state;
-        state.wait_for(|it| it.caught_up || it.is_ending()).await;
-        while !self.node.published().is_ending() {
-            let listed =
-                BTreeSet::from_iter(self.listing.borrow().values().map(|it| it.stamp().clone()));
-            let partitions = self.partitions.clone();
-            let list = move || {
-                let found = partitions.plane().list().map_err(storage)?.into_iter();
-                let copies =
-                    found.filter_map(|it| it.stamp.ok()).filter(|it| serves(&it.topic.name));
-                Ok(Vec::from_iter(
-                    copies.filter(|it| !listed.contains(it) && !partitions.is_closed(it)),
-                ))
-            };
-            let found =
-                blocking(list).await.inspect_err(|why| self.report("cannot list the copies", why));
-            for copy in found.unwrap_or_default() {
-                self.close(&copy).await;
-            }
-            env::timeout(CLOSE_EVERY, state.wait_for(Published::is_ending)).await.ok();
-        }
     }
 
     /// Logs a failed step, unless it was logged recently or the node is stopping.

@@ -1,8 +1,10 @@
 //! The one list of a node's [alarms](holdfast_controller::alarms).
 
 use super::Node;
+use super::report::Kept;
 use holdfast_controller::alarms::{Alarm, AlarmKind};
 use holdfast_fsm::{DiskUsage, View};
+use holdfast_partitions::plane::describe;
 use std::sync::Arc;
 
 const SEE_REPAIR: &str = "`holdfast partition repair` compares the copies of all nodes";
@@ -21,8 +23,8 @@ impl Node {
             (AlarmKind::Corrupt, self.corruption()),
             (AlarmKind::LowSpace, usage.as_ref().and_then(shortage)),
             (AlarmKind::Quota, usage.as_ref().and_then(quota)),
-            (AlarmKind::Missing, directories("missing", &partitions.missing)),
-            (AlarmKind::Quarantined, directories("quarantined", &partitions.quarantined)),
+            (AlarmKind::Missing, missing(&partitions.missing)),
+            (AlarmKind::Quarantined, quarantine(&self.report().kept)),
             (AlarmKind::ShortTimers, self.short_timers()),
             (AlarmKind::UnreliableDisk, self.metrics().corruption().map(unreliable_disk)),
         ];
@@ -70,11 +72,23 @@ impl Node {
     }
 }
 
-fn directories(what: &str, names: &[String]) -> Option<String> {
+fn missing(names: &[String]) -> Option<String> {
     let count = names.len();
     let named = names[..count.min(NAMED_MAX)].join(", ");
     (count > 0)
-        .then(|| format!("{what} partition directories: {count}, including {named}. {SEE_REPAIR}"))
+        .then(|| format!("missing partition directories: {count}, including {named}. {SEE_REPAIR}"))
+}
+
+fn quarantine(kept: &[Kept]) -> Option<String> {
+    let quarantined = Vec::from_iter(kept.iter().filter(|it| it.quarantined));
+    let first = quarantined.first()?;
+    let named = Vec::from_iter(quarantined.iter().take(NAMED_MAX).map(|it| describe(&it.place)));
+    Some(format!(
+        "quarantined partition directories: {}, including {}. The first is kept because {}. {SEE_REPAIR}",
+        quarantined.len(),
+        named.join(", "),
+        first.why
+    ))
 }
 
 fn disk_full(why: String, usage: Option<&DiskUsage>) -> String {

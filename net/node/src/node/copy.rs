@@ -3,22 +3,17 @@
 use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
 use holdfast_fsm::{ReadError, View};
-use holdfast_log::{Disk, RealDisk, disk::atomic_file};
-pub(crate) use holdfast_partitions::plane::CLOSED_FILE as CLOSED;
+use holdfast_log::{Disk, RealDisk};
 use holdfast_partitions::plane::{
-    CopyHistory, HANDOVER_FILE, PartitionStorage, Place, PlaneError, Sighting, Stage,
+    CopyHistory, PartitionStorage, Place, PlaneError, STAMP_FILE, Sighting, Stage,
 };
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Weak;
 
-/// The node's own file in every such directory.
-const STAMP: &str = "stamp";
 /// The number of placements read at a time.
 const PAGE: usize = 1000;
-/// Digits of the largest number, and a line end.
-const CLOSED_MAX: u64 = 21;
 
 /// Returns the number of records in a directory.
 pub(crate) type Length = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
@@ -66,15 +61,13 @@ pub(crate) fn placements(
 /// True if the directory of a copy, below this data directory, holds its stamp and no file of a broker.
 pub fn is_empty(data_dir: &Path, place: &Place) -> io::Result<bool> {
     let disk = env::open_disk(&data_dir.join(place.dir()))?;
-    let names = disk.list("")?;
-    let has_only_own_files = names == [STAMP] || names == [HANDOVER_FILE, STAMP];
     // The count includes files with non-UTF-8 names, which may hold records too.
-    Ok(has_only_own_files && disk.count("")? == names.len())
+    Ok(disk.list("")? == [STAMP_FILE] && disk.count("")? == 1)
 }
 
 /// True if the directory of a copy exists.
 pub fn exists(data_dir: &Path, place: &Place) -> bool {
-    has_file(data_dir, place, STAMP)
+    has_file(data_dir, place, STAMP_FILE)
 }
 
 /// The state of the metadata before some placements were read.
@@ -96,15 +89,10 @@ impl ReadAt {
 /// See [`Partitions::record`](super::Partitions::record).
 pub(super) fn record(
     storage: &PartitionStorage<RealDisk>,
-    data_dir: &Path,
     copy: &CopyStamp,
     row: &Assignment,
     ReadAt { applied, epoch }: ReadAt,
 ) -> Result<bool, PlaneError> {
-    // An earlier release has recorded a move only by closing the copy.
-    if copy.placed.epoch != epoch && closed_length(data_dir, &Place::of(copy)) > Some(0) {
-        return Ok(false);
-    }
     let stage = match row.stamp == copy.placed {
         true => Stage::Opened { successor: row.target.as_ref().map(|it| it.stamp.incarnation) },
         false => Stage::Arriving { source: row.stamp.incarnation },
@@ -118,21 +106,6 @@ pub(crate) fn has_file(data_dir: &Path, place: &Place, name: &str) -> bool {
     env::open_disk(&data_dir.join(place.dir())).and_then(|disk| disk.inode(name)).is_ok()
 }
 
-/// Returns the record count of an empty or closed copy, or `None` if it is unknown.
-pub(crate) fn closed_length(data_dir: &Path, place: &Place) -> Option<u64> {
-    if is_empty(data_dir, place).ok()? {
-        return Some(0);
-    }
-    recorded_length(&data_dir.join(place.dir()))
-}
-
-/// Returns the record count with which the copy in this directory was closed, if it was.
-pub(crate) fn recorded_length(directory: &Path) -> Option<u64> {
-    let disk = env::open_disk(directory).ok()?;
-    let text = atomic_file::read(&disk, CLOSED, CLOSED_MAX).ok()??;
-    str::from_utf8(&text).ok()?.trim().parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,7 +113,7 @@ mod tests {
     use holdfast_partitions::stamp::{ResourceKind, Stamp, VolumeId, move_name};
 
     #[test]
-    fn length_is_known_only_for_empty_or_closed_copies() {
+    fn a_copy_is_empty_only_with_nothing_but_its_stamp() {
         let dir = tempfile::tempdir().expect("a directory");
         let stamp = |kind, name: String| {
             let (cluster, epoch, group, incarnation) = (ClusterId(1), 0, 0, 2);
@@ -152,25 +125,16 @@ mod tests {
             partition: 0,
             placed: stamp(ResourceKind::Move, move_name("t", 0)),
         });
-        assert!(
-            is_empty(dir.path(), &place).is_err() && closed_length(dir.path(), &place).is_none()
-        );
+        assert!(is_empty(dir.path(), &place).is_err());
         let path = dir.path().join(place.dir());
         std::fs::create_dir_all(&path).expect("made");
         assert!(
             !is_empty(dir.path(), &place).expect("listed"),
             "a directory without a stamp is not a copy"
         );
-        std::fs::write(path.join(STAMP), "").expect("written");
+        std::fs::write(path.join(STAMP_FILE), "").expect("written");
         assert!(is_empty(dir.path(), &place).expect("listed"));
-        assert_eq!(closed_length(dir.path(), &place), Some(0));
-        std::fs::write(path.join(HANDOVER_FILE), "abc").expect("written");
-        assert_eq!(closed_length(dir.path(), &place), Some(0));
-        std::fs::write(path.join("records"), "abc").expect("written");
+        std::fs::write(path.join("records"), "").expect("written");
         assert!(!is_empty(dir.path(), &place).expect("listed"));
-        for (text, length) in [("", None), ("12\n", Some(12)), ("-1", None), ("many", None)] {
-            std::fs::write(path.join(CLOSED), text).expect("written");
-            assert_eq!(closed_length(dir.path(), &place), length, "{text:?}");
-        }
     }
 }

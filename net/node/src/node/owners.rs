@@ -1,11 +1,16 @@
-//! Asks other nodes which partition directories they have.
+//! Asks other nodes which partition directories they have, and what is in them.
 
 use super::Node;
 use super::copy::exists;
+use crate::broker::in_directory;
+use crate::error::Error;
+use bytes::Bytes;
 use holdfast_fsm::records::{CopyStamp, Owner};
+use holdfast_partitions::guard::Keep;
 use holdfast_partitions::plane::Place;
 use hyper::Method;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 use std::time::Duration;
 
 /// How long an owner may take to respond.
@@ -59,4 +64,74 @@ pub async fn presence(node: &Node, owner: &Owner, copy: &CopyStamp) -> Presence 
         (false, true) => Presence::Present,
         (false, false) => Presence::Unknown,
     }
+}
+
+/// Why a member has not given the response that it was asked for.
+#[derive(Debug, thiserror::Error)]
+pub enum Silent {
+    #[error("{node} does not respond at its http_advertise: {why}")]
+    Unreachable { node: String, why: String },
+    #[error("{0} runs an earlier release, which cannot compare copies; upgrade it")]
+    Outdated(String),
+    #[error("{node} has responded with an error: {why}")]
+    Rejected { node: String, why: String },
+}
+
+/// Sends a request of this member to another, and returns the body of its response.
+pub(crate) async fn request(
+    node: &Node,
+    to: &str,
+    method: Method,
+    path: &str,
+    body: Bytes,
+    within: Duration,
+) -> Result<Bytes, Silent> {
+    let unreachable = |why| Silent::Unreachable { node: to.to_owned(), why };
+    let peer = node.peers().seen().remove(to);
+    let peer = peer.ok_or_else(|| unreachable("it has not connected".to_owned()))?;
+    let credential = node.sign_request(&method, path).await;
+    let sent = node.http.send_as(credential, &peer.hello.http, method, path, body, within);
+    let response = sent.await.map_err(|why| unreachable(why.to_string()))?;
+    if response.status.is_success() {
+        return Ok(response.body);
+    }
+    let error = response.json();
+    if error["code"] == "no_such_route" {
+        return Err(Silent::Outdated(to.to_owned()));
+    }
+    let why = error["error"].as_str().map_or_else(|| response.status.to_string(), str::to_owned);
+    Err(Silent::Rejected { node: to.to_owned(), why })
+}
+
+/// A member's signature covers only the path and the query, so the query has this digest of the question.
+pub fn digest(question: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(&Sha256::digest(question))
+}
+
+/// Puts the question of a comparison to the node that has a copy, which may be this one.
+pub async fn put_question(
+    node: &Node,
+    to: &Owner,
+    question: Bytes,
+    within: Duration,
+) -> Result<Bytes, Silent> {
+    if to.node == node.config().name {
+        let response = respond(node, question).await;
+        return response
+            .map_err(|why| Silent::Rejected { node: to.node.clone(), why: why.message });
+    }
+    let path = format!("/v1/repair/compare?digest={}", digest(&question));
+    request(node, &to.node, Method::POST, &path, question, within).await
+}
+
+/// Responds to the question of a comparison.
+pub async fn respond(node: &Node, question: Bytes) -> Result<Bytes, Error> {
+    let partitions = node.partitions().ok_or_else(|| Error::not_ready("the store is not open"))?;
+    let respond = move || {
+        partitions.plane().respond(&question).map_err(|why| match why {
+            Keep::StrangeReply => Error::invalid("the question is malformed or too large"),
+            why => Error::unavailable(format!("cannot read the copy: {why}")),
+        })
+    };
+    in_directory(node, respond).await
 }

@@ -1,13 +1,11 @@
 //! The directories of a node's partitions, as a broker in the same process uses them.
 
-use super::copy::{CLOSED, ReadAt, has_file, record, wanted};
+use super::copy::{ReadAt, record, wanted};
 use super::worker::NodeReconciler;
-use holdfast_env as env;
 use holdfast_fsm::records::{Assignment, CopyStamp, Owner};
-use holdfast_log::{RealDisk, disk::atomic_file};
+use holdfast_log::RealDisk;
 use holdfast_partitions::guard::{Claim, Keep, Permit};
 use holdfast_partitions::plane::{PartitionStorage, Place, PlaneError};
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -51,34 +49,13 @@ impl Partitions {
         row: &Assignment,
         at: ReadAt,
     ) -> Result<bool, PlaneError> {
-        record(self.plane(), self.reconciler.host().data_dir(), copy, row, at)
+        record(self.plane(), copy, row, at)
     }
 
     /// Returns the directory for a copy's records.
     #[must_use]
     pub fn directory(&self, copy: &CopyStamp) -> PathBuf {
         self.reconciler.host().data_dir().join(Place::of(copy).dir())
-    }
-
-    /// Reports that a copy whose partition has moved away is no longer written to, and how many
-    /// records it has. It is moved to the trash if the new owner has at least as many.
-    ///
-    /// # Errors
-    /// Any I/O error.
-    pub fn close(&self, copy: &CopyStamp, records: u64) -> io::Result<()> {
-        // The write must be atomic. A truncated count could permit deleting a copy with more
-        // records.
-        atomic_file::replace(
-            &env::open_disk(&self.directory(copy))?,
-            CLOSED,
-            records.to_string().as_bytes(),
-        )
-    }
-
-    /// True once [`Partitions::close`] was called for this copy.
-    #[must_use]
-    pub fn is_closed(&self, copy: &CopyStamp) -> bool {
-        has_file(self.reconciler.host().data_dir(), &Place::of(copy), CLOSED)
     }
 
     /// Requests a permit from the guard.

@@ -10,12 +10,13 @@
 //! placements or topics change, and at least every ten seconds. It is repeated sooner if
 //! the leader's confirmation for a copy failed for a transient reason.
 
-use super::copy::{ReadAt, closed_length, placements, record};
-use super::owners::{Presence, presence};
+use super::comparisons::Comparisons;
+use super::copy::{ReadAt, placements, record};
 use super::partitions::Partitions;
 use super::periodic::{Pause, Periodic};
 use super::report::{Kept, Report, missing_advice};
 use crate::node::{Node, Phase};
+use crate::operator::departure::Round;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;
@@ -25,18 +26,17 @@ use holdfast_env::Runtime;
 use holdfast_fsm::records::{Assignment, TableId};
 use holdfast_fsm::{ReadError, Trust, View};
 use holdfast_host::clock;
-use holdfast_host::internal::LogLimiter;
 use holdfast_log::RealDisk;
 use holdfast_partitions::guard::{Keep, Proof, RuntimeStatus};
-use holdfast_partitions::keeper::{Event, Host, PassError, Reconciler, Shortfall, Wanted};
-use holdfast_partitions::metadata::Placement;
-use holdfast_partitions::plane::{PartitionStorage, Place, PlaneError, Volume};
+use holdfast_partitions::keeper::{Event, Host, PassError, Queue, Reconciler, Shortfall, Wanted};
+use holdfast_partitions::plane::{PartitionStorage, PlaneError, Volume};
 use holdfast_partitions::stamp::{CopyStamp, Owner};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The shortest interval at which the task checks whether a pass is due.
 const TICK: Duration = Duration::from_millis(100);
@@ -61,8 +61,6 @@ const MAX_BACKOFF: Micros = 10_000_000;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of queries to the leader in one pass.
 const QUERIES_PER_PASS: usize = 64;
-/// An owner that has not responded is not asked again for this long, in microseconds.
-const ASK_AGAIN_AFTER: Micros = 5_000_000;
 
 /// The reconciler of a real node.
 pub(crate) type NodeReconciler = Reconciler<RealDisk, View, NodeHost>;
@@ -70,6 +68,7 @@ pub(crate) type NodeReconciler = Reconciler<RealDisk, View, NodeHost>;
 /// The running reconciler task.
 pub(crate) struct Worker {
     passes: Periodic,
+    comparisons: Comparisons,
     access: Access,
 }
 
@@ -93,17 +92,18 @@ impl Worker {
         warn_of_copy_on_write(&node);
         let volume = plane.volume();
         let me = Owner { node: volume.node.clone(), volume: volume.volume };
-        let (trashed, unreachable, log) = Default::default();
         let host = NodeHost {
             node: Arc::clone(&node),
             runtime,
             stop: Arc::clone(&stop),
-            trashed,
-            unreachable,
-            log,
+            trashed: AtomicU64::new(0),
+            has_put_back: AtomicBool::new(false),
+            checks_changed: watch::Sender::new(()),
+            departure: Mutex::new(None),
         };
         let reconciler = Arc::new(Reconciler::new(plane, view, host));
         let partitions = Partitions { reconciler: Arc::clone(&reconciler), me: me.clone() };
+        let comparisons = Comparisons::start(&node, &reconciler);
         let mut passes = Passes {
             reconciler,
             me,
@@ -117,13 +117,14 @@ impl Worker {
         };
         let passes = Periodic::start("partition reconciler", &node, move || passes.step());
         node.set_partitions(Some(partitions));
-        Self { passes, access: Access { node, stop } }
+        Self { passes, comparisons, access: Access { node, stop } }
     }
 
     /// Stops the task. It does not access the partition storage after this returns.
     pub(crate) async fn join(self) {
         drop(self.access);
         self.passes.join().await;
+        self.comparisons.join().await;
     }
 }
 
@@ -146,9 +147,11 @@ pub(crate) struct NodeHost {
     stop: Arc<AtomicBool>,
     /// Copies that went to the trash since the start.
     trashed: AtomicU64,
-    /// When each owner last failed to respond.
-    unreachable: Mutex<BTreeMap<Owner, Micros>>,
-    log: LogLimiter,
+    /// An uncovered copy has come back from the trash, and no sweep has reported it yet.
+    has_put_back: AtomicBool,
+    /// Signals that a check of an old copy has ended, or may have become due.
+    pub(crate) checks_changed: watch::Sender<()>,
+    pub(crate) departure: Mutex<Option<Round>>,
 }
 
 impl NodeHost {
@@ -191,43 +194,6 @@ impl Host for NodeHost {
         self.runtime.block_on(self.node.confirm(question, CONFIRM_TIMEOUT))
     }
 
-    fn length(&self, place: &Place) -> Option<u64> {
-        closed_length(self.data_dir(), place)
-    }
-
-    fn check_redundant(&self, copy: &CopyStamp, row: &Placement, epoch: u64) -> Result<(), Keep> {
-        if self.length(&Place::of(copy)) == Some(0) {
-            return Ok(());
-        }
-        // Its move may have been completed in the history that a restore has lost.
-        if copy.placed.epoch != epoch {
-            return Err(Keep::OtherEpoch { found: copy.placed.epoch, mine: epoch });
-        }
-        if let Some(at) = row.forced_at.filter(|at| *at > copy.placed.incarnation) {
-            return Err(Keep::Forced { at });
-        }
-        let unreachable = || self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
-        unreachable().retain(|_, at| clock::now() < *at + ASK_AGAIN_AFTER);
-        if !unreachable().contains_key(&row.owner) {
-            let theirs =
-                CopyStamp { volume: row.owner.volume, placed: row.stamp.clone(), ..copy.clone() };
-            match self.runtime.block_on(presence(&self.node, &row.owner, &theirs)) {
-                Presence::Present => return Ok(()),
-                Presence::Unreachable => {
-                    unreachable().insert(row.owner.clone(), clock::now());
-                    if self.log.is_due(&row.owner.node, "") {
-                        tracing::warn!(
-                            "old copies of the partitions of {} are kept until it responds at its http_advertise",
-                            row.owner.node
-                        );
-                    }
-                }
-                Presence::Missing | Presence::Unknown => {}
-            }
-        }
-        Err(Keep::NoOwner)
-    }
-
     fn failed(&self, what: &str, why: &Keep) {
         tracing::error!("{what} stays: {why}");
     }
@@ -242,6 +208,7 @@ impl Host for NodeHost {
                 let line = match proof {
                     Proof::Local { .. } => "local",
                     Proof::Confirmed { .. } => "leader",
+                    Proof::Covered { .. } => "comparison",
                 };
                 self.node.metrics().count("holdfast_permits_total", "line", line);
             }
@@ -253,6 +220,11 @@ impl Host for NodeHost {
             Event::PutBack(place) => {
                 self.count("put_back");
                 tracing::warn!("{place} is live again, with the records that it had");
+            }
+            Event::Uncovered(place) => {
+                self.count("put_back");
+                self.has_put_back.store(true, Ordering::Relaxed);
+                tracing::warn!("took {place} out of the trash, because its owner has lost bytes");
             }
             Event::Reaped(place) => {
                 self.count("reaped");
@@ -357,8 +329,16 @@ impl Passes {
             if let Err(failure) = pass {
                 self.failed(&failure);
             }
+            self.wake_comparisons();
         }
         Pause { least: TICK, while_idle: self.idle_time().unwrap_or_default().saturating_sub(TICK) }
+    }
+
+    fn wake_comparisons(&mut self) {
+        let due = [Queue::Full, Queue::Spot].map(|queue| self.reconciler.next_check(queue));
+        if due.contains(&Some(0)) {
+            self.reconciler.host().checks_changed.send_replace(());
+        }
     }
 
     /// For how long only a change of the metadata can make a pass due.
@@ -456,6 +436,9 @@ impl Passes {
         // Sweep even if creation failed, because removing copies may free the space that it needs.
         self.sweep()?;
         self.report.in_trash = self.reconciler.look_through_trash(clock::now(), TRASH_DELAY)?;
+        if self.reconciler.host().has_put_back.swap(false, Ordering::Relaxed) {
+            self.interval = RETRY_AFTER;
+        }
         // A missing copy may just have come back from the trash. A repair would otherwise force it to move.
         if !self.report.lost.is_empty() {
             self.provide(0)?;
@@ -519,8 +502,7 @@ impl Passes {
                 continue;
             }
             let length = (row.stamp == copy.placed).then_some(row.length);
-            let recorded =
-                record(self.reconciler.plane(), self.reconciler.host().data_dir(), copy, row, at);
+            let recorded = record(self.reconciler.plane(), copy, row, at);
             match recorded {
                 Ok(false) => rest.lost.extend(length.map(|_| copy.clone())),
                 _ => due.push(Wanted { copy: copy.clone(), length }),
@@ -548,9 +530,9 @@ impl Passes {
             host.node.metrics().count("holdfast_keeps_total", "reason", keep.reason);
             // The text of a transient reason has numbers that change with every pass.
             let is_same = |old: &Kept| (&old.place, old.reason) == (&keep.place, keep.reason);
-            if !self.report.kept.iter().any(is_same) {
+            // Every move leaves a copy that waits for its comparison.
+            if keep.reason != Keep::NotCompared.code() && !self.report.kept.iter().any(is_same) {
                 tracing::warn!("kept {}: {}", keep.place, keep.why);
-                // A broker usually closes a copy a moment after its move.
                 self.interval = RETRY_AFTER;
             }
         }
@@ -599,10 +581,7 @@ mod tests {
         let live = Keep::Live { incarnation: 3 };
         let behind = Keep::NotCaughtUp { applied: Index(169), commit: Index(170) };
         assert_eq!(interval_after([&live, &behind]), RETRY_AFTER);
-        assert_eq!(
-            interval_after([&live, &Keep::Forced { at: 7 }, &Keep::Rebuilt]),
-            AT_LEAST_EVERY
-        );
+        assert_eq!(interval_after([&live, &Keep::InUse, &Keep::Rebuilt]), AT_LEAST_EVERY);
     }
 
     #[test]

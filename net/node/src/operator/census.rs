@@ -1,7 +1,6 @@
 //! Lists this node's partition directories, and collects the lists of all members for a repair.
 
 use crate::error::Error;
-use crate::node::copy::recorded_length;
 use crate::node::{Node, Partitions};
 use crate::store::{Reader, newest_view, open_view, scanning};
 use futures_util::future::join_all;
@@ -12,7 +11,7 @@ use holdfast_controller::repair::{Census, Choices, Holdings, PartitionCopy, Plan
 use holdfast_fsm::View;
 use holdfast_fsm::records::{CopyStamp, Owner, Stamp, VolumeId};
 use holdfast_partitions::guard::Keep;
-use holdfast_partitions::plane::{Place, PlaneError};
+use holdfast_partitions::plane::{Place, PlaneError, Reason};
 use holdfast_partitions::stamp::is_related;
 use hyper::{Method, StatusCode};
 use std::collections::BTreeSet;
@@ -64,7 +63,8 @@ impl Lister {
             let is_discarded =
                 view.tombstone(&stamp.topic)?.value.or(view.tombstone(&imported)?.value).is_some();
             let copy = self.describe(&stamp, &found.place.dir()).map_err(unreadable)?;
-            holdings.copies.push(PartitionCopy { is_discarded, ..copy });
+            let has_moved = self.partitions.reconciler.has_moved(&stamp);
+            holdings.copies.push(PartitionCopy { is_discarded, has_moved, ..copy });
         }
         for trashed in storage.trashed().map_err(unreadable)? {
             let Some(stamp) = trashed.copy.map(readable).transpose()?.flatten().filter(is_wanted)
@@ -73,7 +73,8 @@ impl Lister {
             };
             let mut copy =
                 self.describe(&stamp, &Place::of(&stamp).trash_dir()).map_err(unreadable)?;
-            copy.has_moved |= trashed.reason.is_ok_and(|reason| reason.has_moved());
+            copy.has_moved = trashed.reason.as_ref().is_ok_and(Reason::has_moved);
+            copy.is_covered = trashed.reason.as_ref().is_ok_and(Reason::was_compared);
             copy.is_discarded = !copy.has_moved;
             holdings.copies.push(copy);
         }
@@ -82,23 +83,17 @@ impl Lister {
 
     fn describe(&self, stamp: &CopyStamp, directory: &str) -> Result<PartitionCopy, PlaneError> {
         let directory = self.node.config.data_dir.join(directory);
-        let closed_at = recorded_length(&directory);
         let storage = self.partitions.plane();
         let is_unused = storage.is_unused(&Place::of(stamp));
-        let exceeds_handover = match closed_at.map(|length| storage.check_handover(stamp, length)) {
-            Some(Err(Keep::Disk(why))) => return Err(PlaneError::Disk(why)),
-            Some(Err(_)) => true,
-            Some(Ok(())) | None => false,
-        };
         Ok(PartitionCopy {
             node: self.node.config.name.clone(),
             topic: stamp.topic.name.clone(),
             topic_age: age(&stamp.topic),
             partition: stamp.partition,
             placed: age(&stamp.placed),
-            length: is_unused.then_some(0).or(closed_at).or_else(|| self.count(stamp, &directory)),
-            has_moved: closed_at.is_some(),
-            exceeds_handover,
+            length: is_unused.then_some(0).or_else(|| self.count(stamp, &directory)),
+            has_moved: false,
+            is_covered: false,
             is_discarded: false,
             made_on: (stamp.volume != storage.volume().volume).then(|| stamp.volume.to_string()),
             made_by: (stamp.cluster() != storage.volume().cluster)

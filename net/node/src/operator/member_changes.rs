@@ -3,6 +3,7 @@
 //! Invariant: a step without an operator's request needs a goal that is still open after a barrier, and that names the
 //! members of that step. A request records its goal only once, so that it cannot undo a cancellation.
 
+use super::departure::{self, IfDown};
 use super::goals;
 use crate::error::{Error, Kind};
 use crate::node::{MembershipOutcome, MembershipRequest, Node};
@@ -69,6 +70,7 @@ impl Node {
         }
         let epoch = newest_view(self, None).await?.held()?.state_epoch;
         let goal = MemberGoal::of(request, &from, &to, epoch);
+        self.check_departure(&goal).await?;
         let record = |goals: &mut MemberGoals| {
             let is_cancelled = recording.is_recorded.load(Relaxed)
                 && goals.0.iter().all(|stored| stored.request() != *request);
@@ -124,7 +126,18 @@ impl Node {
                 return Err(Error::unavailable("it may still get a partition"));
             }
         }
-        Ok(())
+        self.check_departure(goal).await
+    }
+
+    /// Holds a departure back while the member may have the only copy of some records.
+    async fn check_departure(&self, goal: &MemberGoal) -> Result<(), Error> {
+        let if_down = match goal.verb {
+            Verb::Leave => IfDown::Proceed,
+            Verb::LeaveWhenDrained => IfDown::Wait,
+            _ => return Ok(()),
+        };
+        let obstacle = departure::obstacle(self, &goal.name, if_down).await?;
+        obstacle.map_or(Ok(()), |why| Err(Error::unavailable(why)))
     }
 
     /// Removes the matching goals after a final outcome.

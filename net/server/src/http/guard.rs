@@ -229,6 +229,7 @@ fn authorize(route: &Route, caller: &Caller, path: &str) -> Result<(), Error> {
         Right::Export => caller.must(Access::Read, Subject::Export),
         Right::User => caller.must_be_user(),
         Right::Administrator => caller.must_be_administrator(),
+        Right::Member => caller.must_be_member(),
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) struct CompleteQuery {
     of: u64,
     /// The number of durable records in the new owner's copy.
     length: u64,
-    /// The old owner is lost, so the new copy may lack records. The old copy is then never removed.
+    /// The old owner is lost, so the new copy may lack records. The move is then not checked.
     #[serde(default)]
     forced: bool,
     timeout_ms: Option<u64>,

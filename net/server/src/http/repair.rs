@@ -2,16 +2,23 @@
 
 use super::ApiError;
 use super::guard::Authenticated;
+use super::intake::read_body;
 use super::relay::{progress, relay, routed};
 use axum::Json;
+use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::Uri;
 use axum::response::Response;
+use bytes::Bytes;
 use holdfast_service::Service;
+use holdfast_service::comparison::Uncovered;
 use holdfast_service::repair::{Choices, Copies, RepairPlan};
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+/// The size limit of a question, which has room for its file names even if all are as long as a path can be.
+const QUESTION_MAX: usize = 1 << 20;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -71,6 +78,32 @@ pub(super) async fn copies(
     query: Result<Query<CopiesQuery>, QueryRejection>,
 ) -> Result<Json<Copies>, ApiError> {
     Ok(Json(service.copies(&cx, query?.0.partition).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CompareQuery {
+    /// The SHA-256 hash of the body, in hexadecimal.
+    digest: String,
+}
+
+pub(super) async fn compare(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+    query: Result<Query<CompareQuery>, QueryRejection>,
+    body: Body,
+) -> Result<Bytes, ApiError> {
+    let Query(CompareQuery { digest }) = query?;
+    let question =
+        read_body(body, QUESTION_MAX, ApiError::invalid("the question is too large")).await?;
+    Ok(service.compare(&cx, &digest, question).await?)
+}
+
+pub(super) async fn uncovered(
+    State(service): State<Service>,
+    Authenticated(cx): Authenticated,
+) -> Result<Json<Uncovered>, ApiError> {
+    Ok(Json(service.uncovered(&cx).await?))
 }
 
 pub(super) async fn plan(

@@ -39,6 +39,8 @@ pub(crate) enum Right {
     User,
     /// An administrator, or the holder of the secret in the node's data directory.
     Administrator,
+    /// Another member of the cluster.
+    Member,
 }
 
 type Responding = Pin<Box<dyn Future<Output = Response> + Send>>;
@@ -98,7 +100,7 @@ pub(super) const KEY: &str = "/v1/kv/{*key}";
 #[rustfmt::skip]
 pub(crate) const ROUTES: &[Route] = {
     use Access::{Admin, Read, Write};
-    use Right::{Administrator, Cluster, Export, Key, Named, Open, Topic, User};
+    use Right::{Administrator, Cluster, Export, Key, Member, Named, Open, Topic, User};
     &[
         route(Method::GET, TOPICS, Named, "List topics by name", |r, s| Handler::call(topics::list, r, s)),
         route(Method::POST, TOPICS, Named, "Create a topic", |r, s| Handler::call(topics::create, r, s)),
@@ -160,6 +162,8 @@ pub(crate) const ROUTES: &[Route] = {
         route(Method::GET, "/v1/repair", Cluster(Read), "Preview a repair of the partitions", |r, s| Handler::call(repair::plan, r, s)),
         route(Method::POST, "/v1/repair", Cluster(Admin), "Let each partition continue from its newest copy", |r, s| Handler::call(repair::repair, r, s)),
         route(Method::GET, "/v1/repair/copies", Cluster(Read), "List this node's partition directories for a repair", |r, s| Handler::call(repair::copies, r, s)),
+        route(Method::POST, "/v1/repair/compare", Member, "Compare a partition copy with that of another member", |r, s| Handler::call(repair::compare, r, s)),
+        route(Method::GET, "/v1/repair/uncovered", Member, "Check that this node has no only copy, before it leaves", |r, s| Handler::call(repair::uncovered, r, s)),
         route(Method::GET, "/v1/brokers", Named, "List brokers and whether they are alive", |r, s| Handler::call(brokers::list, r, s)),
         route(Method::PUT, BROKER, Named, "Register a node's broker and acquire its lease", |r, s| Handler::call(brokers::register, r, s)),
         route(Method::POST, "/v1/brokers/{name}/heartbeat", Named, "Renew the lease of a broker", |r, s| Handler::call(brokers::heartbeat, r, s)),

@@ -55,19 +55,6 @@ pub(super) async fn drain(
     until_done(client, &waiting).await.map(|_| is_recorded)
 }
 
-/// The warning for a member that would take quarantined copies with it. No drain moves those.
-pub(super) async fn quarantine_warning(client: &ClientArgs, word: &str) -> Option<String> {
-    let members = super::fetch_list(client, "/v1/status", "members").await?;
-    let count =
-        members.iter().find(|member| is_called(member, word))?["data"]["quarantined"].as_u64()?;
-    (count > 0).then(|| {
-        format!(
-            "{word} has {count} quarantined partition directories, which no drain moves. They may be the only copies of \
-             their records, so keep its disk; `holdfast partition repair` can adopt them only while it is a member"
-        )
-    })
-}
-
 pub(super) async fn cancel(client: &ClientArgs, name: &str) -> Result<(), Failure> {
     let answer =
         expect_success(post(client, &format!("/v1/members/{}/cancel", escape(name))).await?)?;

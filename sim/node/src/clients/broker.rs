@@ -10,7 +10,7 @@ use holdfast_log::{Disk, MemDisk, disk::atomic_file};
 use holdfast_node::broker::{Batch, Copies, LocalCopy, Records};
 use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
-use holdfast_partitions::plane::{HANDOVER_FILE, Place};
+use holdfast_partitions::plane::Place;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -44,7 +44,7 @@ pub(crate) fn directory(world: &World, row: &Assignment, owner: &Owner) -> Optio
 pub(crate) fn length(machine: &Machine, dir: &str) -> Option<u64> {
     let directory = machine.disk().within(&format!("{DATA_DIR}/{dir}")).ok()?;
     let names = directory.list("").ok()?;
-    let is_empty = names == ["stamp"] || names == [HANDOVER_FILE, "stamp"];
+    let is_empty = names == ["stamp"];
     if is_empty { Some(0) } else { number(&directory, "closed") }
 }
 

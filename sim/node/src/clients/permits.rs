@@ -149,9 +149,9 @@ impl Use {
             (Ok(_), Claim::Gone(_) | Claim::CopyGone(_)) => (applied..=log.end()).any(is_true),
             (Ok(_), _) => (floor..=log.end()).any(is_true),
             (Err(why), _) => {
-                use Keep::{Behind, Forced, Live, NotAttached, Shorter};
+                use Keep::{Behind, Live, NotAttached};
                 let denies = matches!(why, Live { .. } | NotAttached { .. } | Behind { .. })
-                    || matches!(why, Shorter { .. } | Forced { .. } | Keep::BadStamp(_));
+                    || matches!(why, Keep::BadStamp(_));
                 !denies || machine.applied() < applied || !(applied..=log.end()).all(is_true)
             }
         };
@@ -255,7 +255,7 @@ impl Use {
                 let has = length(machine, &Place::of(copy).dir()).unwrap_or(u64::MAX);
                 let is_allowed =
                     matches!(claim?, Claim::MovedAway { length, .. } if has <= *length);
-                (is_allowed, plane.trash_moved(permit?, view, || Ok(has)).map(drop))
+                (is_allowed, plane.trash(permit?, view).map(drop))
             }
         };
         (result != Err(Keep::InUse)).then_some((is_allowed, result.is_ok()))

@@ -26,6 +26,8 @@ pub(super) fn need_of(route: &Route, query: &str) -> Need {
         }
         // These use POST but change nothing.
         ("/v1/confirm" | "/v1/topics/{name}/schemas/{version}/check", _) => Need::Read,
+        // A comparison is about the disk, so it needs no leader.
+        (_, Right::Member) => Need::LocalRead,
         // A barrier in the streams group says nothing about the group that stores the users.
         (path, _) if route.method.is_safe() && path.starts_with("/v1/streams") => {
             if is_local {

@@ -222,6 +222,12 @@ fn placement(route: &Route) -> Option<Shape> {
             json::<service::repair::RepairPlan>().query::<repair::RepairQuery>()
         }
         (_, "/v1/repair") => json::<service::repair::Repaired>().query::<repair::RepairQuery>(),
+        (_, "/v1/repair/compare") => Shape {
+            body: Content::Bytes("application/octet-stream"),
+            example: "question",
+            ..bytes("application/octet-stream").query::<repair::CompareQuery>()
+        },
+        (_, "/v1/repair/uncovered") => json::<service::comparison::Uncovered>(),
         (_, "/v1/repair/copies") => {
             json::<service::repair::Copies>().query::<repair::CopiesQuery>()
         }
