@@ -72,6 +72,18 @@ fn reattached() -> (Machine, Stamp, Stamp) {
     (machine, old, new)
 }
 
+/// Topics `a` (1), `b` (2) and `c` (3); `b` attached (4). The claim that this attachment is current.
+fn attached() -> (Machine, Claim) {
+    let mut machine = fresh();
+    for name in ["a", "b", "c"] {
+        apply_one(&mut machine, None, &create(name));
+    }
+    apply_one(&mut machine, None, &attach(("b", 2), ("a", 1), &[0; 3]));
+    let attachment = machine.view().link("b").expect("read").value.expect("attached").stamp;
+    verify_store(&machine.view());
+    (machine, Claim::Current { attachment, file: None })
+}
+
 fn prove(claim: Claim, machine: &Machine) -> Result<Permit, Keep> {
     let view = machine.view();
     Guard::new().prove(claim, &view, &healthy_status(&view))
@@ -109,7 +121,7 @@ fn tombstone_permits_deleting_copy_records_and_attachment() {
 }
 
 #[test]
-fn aborted_move_permits_deleting_only_target_copy() {
+fn metadata_alone_does_not_release_the_target_of_an_aborted_move() {
     let (mut machine, owners) = placed();
     apply_one(&mut machine, None, &set_target(part("a", 1, 0), 2, 2));
     let row = machine.view().assignment("a", 0).unwrap().value.unwrap();
@@ -118,7 +130,7 @@ fn aborted_move_permits_deleting_only_target_copy() {
     verify_store(&machine.view());
     assert_eq!(code(prove(Claim::CopyGone(targets.clone()), &machine)), "live");
     apply_one(&mut machine, None, &abort(part("a", 1, 0), 3));
-    assert_eq!(code(prove(Claim::CopyGone(targets), &machine)), "permit");
+    assert_eq!(code(prove(Claim::CopyGone(targets), &machine)), "not-compared");
     assert_eq!(code(prove(Claim::CopyGone(owners), &machine)), "live");
 }
 
@@ -219,44 +231,37 @@ fn foreign_stamps_are_quarantined() {
 }
 
 #[test]
-fn ownership_claims_require_the_leader() {
-    let (machine, copy) = moved(40, false);
-    let claim = Claim::MovedAway { copy, length: 40 };
-    assert_eq!(code(prove(claim, &machine)), "ask-leader");
+fn claim_that_can_change_back_requires_the_leader() {
     let (machine, old, new) = reattached();
     let claim = Claim::Current { attachment: new, file: Some(old) };
     assert_eq!(code(prove(claim, &machine)), "ask-leader");
 }
 
 #[test]
-fn moved_copy_is_deleted_only_if_all_conditions_hold() {
-    let leader = |machine: &Machine, copy: CopyStamp, length| {
-        code(ask_leader(Guard::new(), Claim::MovedAway { copy, length }, machine))
-    };
-    let (machine, copy) = moved(40, false);
-    assert_eq!(leader(&machine, copy.clone(), 40), "permit");
-    assert_eq!(leader(&machine, copy.clone(), 41), "shorter");
-    let row = machine.view().assignment("a", 0).unwrap().value.unwrap();
-    let newer = CopyStamp { placed: row.stamp, ..copy.clone() };
-    assert_eq!(leader(&machine, newer, 40), "not-newer");
-    let other = CopyStamp { topic: Stamp { incarnation: 9, ..copy.topic.clone() }, ..copy };
-    assert_eq!(leader(&machine, other, 40), "no-owner");
-    let (machine, copy) = moved(40, true);
-    let forced = leader(&machine, copy, 0);
-    assert_eq!(forced, "forced");
-    let (mut machine, copy) = moved(40, false);
-    apply_one(&mut machine, None, &set_target(part("a", 1, 0), 3, 1));
-    apply_one(&mut machine, None, &complete(part("a", 1, 0), 5, 50, false));
-    assert_eq!(leader(&machine, copy, 40), "own-partition", "it came back to this disk");
+fn no_reported_length_releases_a_moved_copy() {
+    for forced in [false, true] {
+        let (machine, copy) = moved(40, forced);
+        let claims = [Claim::MovedAway { copy: copy.clone(), length: 1 }, Claim::CopyGone(copy)];
+        for claim in claims {
+            assert_eq!(code(prove(claim.clone(), &machine)), "not-compared");
+            assert_eq!(code(ask_leader(Guard::new(), claim, &machine)), "not-compared");
+        }
+    }
 }
 
+/// A member of the previous release removes its copy if the leader confirms this claim.
 #[test]
-fn forced_move_protects_copy_after_later_moves() {
-    let (mut machine, copy) = moved(0, true);
-    apply_one(&mut machine, None, &set_target(part("a", 1, 0), 3, 3));
-    apply_one(&mut machine, None, &complete(part("a", 1, 0), 5, 1000, false));
-    let claim = Claim::MovedAway { copy, length: 10 };
-    assert_eq!(code(ask_leader(Guard::new(), claim, &machine)), "forced");
+fn leader_does_not_confirm_a_move() {
+    let (machine, copy) = moved(40, false);
+    let question = inquiry::Question {
+        cluster: copy.cluster(),
+        epoch: copy.topic.epoch,
+        asker: MemberId(2),
+        nonce: 1,
+        claim: Claim::MovedAway { copy, length: 1 },
+    };
+    let (_, answer) = Machine::confirm(&machine.view(), &question.encode().unwrap()).unwrap();
+    assert_eq!(inquiry::Reply::decode(&answer).unwrap().verdict, Verdict::Unknown);
 }
 
 #[test]
@@ -278,7 +283,7 @@ fn only_cursor_of_older_attachment_is_replaced() {
 /// Each condition of being caught up is missing once.
 #[test]
 fn caught_up_requires_recent_contact_with_established_leader() {
-    let (machine, copy) = moved(40, false);
+    let (machine, current) = attached();
     let view = machine.view();
     let contact = healthy_status(&view).contact.unwrap();
     let cases: [(&str, Option<Contact>); 6] = [
@@ -291,7 +296,7 @@ fn caught_up_requires_recent_contact_with_established_leader() {
     ];
     for (expected, contact) in cases {
         let mine = RuntimeStatus { contact, ..healthy_status(&view) };
-        let claim = || Claim::MovedAway { copy: copy.clone(), length: 1 };
+        let claim = || current.clone();
         let started = Guard::new().inquire(claim(), &view, &mine, 1);
         assert_eq!(started.as_ref().map_or_else(Keep::code, |_| "permit"), expected, "before");
         let inquiry = Guard::new().inquire(claim(), &view, &healthy_status(&view), 1).unwrap();
@@ -306,9 +311,9 @@ fn caught_up_requires_recent_contact_with_established_leader() {
 /// Covers every way in which a reply can be invalid.
 #[test]
 fn indefinite_or_mismatched_reply_gives_no_permit() {
-    let (machine, copy) = moved(40, false);
+    let (machine, current) = attached();
     let view = machine.view();
-    let claim = || Claim::MovedAway { copy: copy.clone(), length: 40 };
+    let claim = || current.clone();
     let begin =
         |nonce| Guard::new().inquire(claim(), &view, &healthy_status(&view), nonce).unwrap();
     let end = |inquiry, outcome: &Outcome| {
@@ -328,8 +333,8 @@ fn indefinite_or_mismatched_reply_gives_no_permit() {
         Outcome::Confirmed(Confirmation { answer, ..good.clone() })
     };
     assert_eq!(end(begin(1), &with(Verdict::Unknown)), "leader-unknown");
-    assert_eq!(end(begin(1), &with(Verdict::Live { incarnation: 2 })), "leader-live");
-    assert_eq!(end(begin(1), &with(Verdict::Moved { incarnation: 9, length: 40 })), "disagreement");
+    assert_eq!(end(begin(1), &with(Verdict::Live { incarnation: 2 })), "disagreement");
+    assert_eq!(end(begin(1), &with(Verdict::Moved { incarnation: 9, length: 40 })), "leader-live");
     let of = |leader, term, index| {
         let (leader, term) = (MemberId(leader), Term(term));
         Outcome::Confirmed(Confirmation { leader, term, index: Index(index), ..good.clone() })
@@ -343,8 +348,8 @@ fn indefinite_or_mismatched_reply_gives_no_permit() {
 
 #[test]
 fn reopen_invalidates_inquiry_and_its_permit() {
-    let (mut machine, copy) = moved(40, false);
-    let claim = || Claim::MovedAway { copy: copy.clone(), length: 40 };
+    let (mut machine, current) = attached();
+    let claim = || current.clone();
     let view = machine.view();
     let permit = ask_leader(Guard::new(), claim(), &machine).expect("permit");
     let inquiry = Guard::new().inquire(claim(), &view, &healthy_status(&view), 1).unwrap();
@@ -516,23 +521,12 @@ fn permit_is_invalid_in_another_cluster() {
     assert_eq!(permit.still_stands(&other.view()).unwrap_err().code(), "other-cluster");
 }
 
-/// A placement of another epoch is not comparable with a copy of this one.
-#[test]
-fn move_in_new_state_epoch_does_not_cover_older_copies() {
-    let (mut machine, copy) = placed();
-    let mut after = imported(&mut machine, 5);
-    apply_one(&mut after, None, &set_target(part("a", 1, 0), 2, 2));
-    apply_one(&mut after, None, &complete(part("a", 1, 0), 3, 40, false));
-    let claim = Claim::MovedAway { copy, length: 1 };
-    assert_eq!(code(ask_leader(Guard::new(), claim, &after)), "other-epoch");
-}
-
 /// A healthy cluster must not keep data forever. Each transient reason ends with its cause.
 #[test]
 fn transient_keep_reasons_end_with_their_cause() {
-    let (machine, copy) = moved(40, false);
+    let (machine, current) = attached();
     let view = machine.view();
-    let claim = || Claim::MovedAway { copy: copy.clone(), length: 40 };
+    let claim = || current.clone();
     let transient: [Change<RuntimeStatus>; 8] = [
         ("stopped", |s| s.stopped = true),
         ("shutting-down", |s| s.shutting_down = true),

@@ -181,8 +181,6 @@ fn wrong_permit_deletes_nothing() {
     let records = permit(Claim::Gone(copy.topic.clone()), &view);
     assert_eq!(storage.trash(records, &view), Err(Keep::WrongPermit));
     let copies = permit(Claim::CopyGone(copy.clone()), &view);
-    assert_eq!(storage.trash_moved(copies, &view, || Ok(0)), Err(Keep::WrongPermit));
-    let copies = permit(Claim::CopyGone(copy.clone()), &view);
     let rejected = storage.discard(copies, &view, &copy.topic, 1, b"");
     assert_eq!(rejected, Err(Keep::WrongPermit));
     assert!(has_record(&disk, &Place::of(&copy).dir()));
@@ -259,23 +257,6 @@ fn failed_rename_keeps_and_reopens_copy() {
     assert!(has_record(&disk, &Place::of(&copy).dir()));
     drop(lease.enter().expect("writers continue"));
     storage.trash(permit(Claim::CopyGone(copy), &view), &view).expect("the next pass");
-}
-
-/// The copy must not have grown since the permit was requested.
-#[test]
-fn moved_copy_is_measured_again_after_writers_close() {
-    let (mut machine, copy, disk, storage) = placed();
-    apply_one(&mut machine, None, &set_target(part("a", 1, 0), 2, 2));
-    apply_one(&mut machine, None, &complete(part("a", 1, 0), 3, 40, false));
-    verify_store(&machine.view());
-    let view = machine.view();
-    let claim = || Claim::MovedAway { copy: copy.clone(), length: 40 };
-    let granted = confirmed(claim(), &view).unwrap();
-    assert_eq!(storage.trash_moved(granted, &view, || Ok(41)), Err(Keep::Changed));
-    assert!(has_record(&disk, &Place::of(&copy).dir()));
-    let granted = confirmed(claim(), &view).unwrap();
-    let place = storage.trash_moved(granted, &view, || Ok(40)).expect("trashed");
-    assert!(has_record(&disk, &format!("data/trash/{place}")));
 }
 
 #[test]

@@ -47,6 +47,7 @@ mod listings;
 mod logins;
 mod members;
 mod monitoring;
+mod old_copies;
 mod openapi;
 mod placement;
 mod plane;

@@ -51,7 +51,7 @@ pub(crate) fn move_orders(trio: &Cluster, from: &Path, to: u16) {
     eventually("the new owner", || {
         (copy_on(trio, to, "orders")?.1["here"]["owns"] == true).then_some(())
     });
-    disk::write(from.join("closed"), "1").expect("the disk works");
+    eventually("the old copy goes to the trash", || (!disk::exists(from)).then_some(()));
 }
 
 pub(crate) fn records(trio: &Cluster, node: u16, topic: &str) -> Vec<u8> {

@@ -175,6 +175,9 @@ fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
     eventually("its copies", || {
         (copies(dir.path(), "n3", "topics", "orders").len() == 2).then_some(())
     });
+    for copy in copies(dir.path(), "n3", "topics", "orders") {
+        disk::write(copy.join("records"), "a").expect("written");
+    }
     let refused = dev.run(&["node", "drain", "n3", "--lost", "--yes"]);
     assert!(stderr(&refused).contains("n3 is reachable"), "{}", stderr(&refused));
     let line = dev.kill("n3");
@@ -193,8 +196,8 @@ fn a_dead_nodes_partitions_move_only_when_forced_and_its_copies_remain() {
     eventually("its copies are listed", || {
         let status = dev.status();
         let kept = status["members"][2]["data"]["kept_list"].as_array()?.clone();
-        let forced = kept.iter().filter(|kept| kept["reason"] == "forced").count();
-        (forced == 2).then_some(())
+        let uncovered = kept.iter().filter(|kept| kept["reason"] == "uncovered").count();
+        (uncovered == 2).then_some(())
     });
     assert_eq!(copies(dir.path(), "n3", "topics", "orders").len(), 2);
     drop(back);
@@ -250,25 +253,6 @@ fn a_broker_copies_records_before_a_move_and_releases_the_old_copy() {
     dev.must(&["partition", "move", "orders/0", "--to", target]);
     assert_eq!(here(target).expect("the same directory").1, new);
 
-    let kept = |reason: &str| {
-        eventually(reason, || {
-            let status = dev.status();
-            let members = status["members"].as_array()?;
-            let member = members.iter().find(|m| m["name"] == owner.as_str())?;
-            (member["data"]["kept_list"][0]["reason"] == reason).then_some(())
-        });
-    };
-    kept("in-use");
-    disk::write(old.join("closed"), "4").expect("written");
-    kept("shorter");
-    assert!(disk::read(old.join("records")).is_ok());
-    // The new owner cannot count its records, but the operator must still choose a copy.
-    eventually("a choice", || {
-        let health = dev.run(&["health"]);
-        let text = String::from_utf8_lossy(&health.stdout);
-        text.contains("No copy of orders/0 is known to have all its records").then_some(())
-    });
-    disk::write(old.join("closed"), "3").expect("written");
     eventually("the old copy goes to the trash", || (!disk::exists(&old)).then_some(()));
     assert_eq!(copies(dir.path(), &owner, "trash", "orders").len(), 1);
     assert_eq!(disk::read(new.join("records")).expect("there"), b"a b c");

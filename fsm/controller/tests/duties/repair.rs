@@ -129,7 +129,6 @@ fn verdict(plan: &Plan) -> String {
 #[test]
 fn a_copy_is_adopted_only_if_the_histories_prove_that_it_is_the_last_and_has_all_records() {
     let foreign = PartitionCopy { made_by: Some("other".into()), ..open(2, 20) };
-    let short = PartitionCopy { exceeds_handover: true, ..moved(leaving(1)) };
     for (copies, expected) in [
         (vec![open(1, 10)], ""),
         (vec![bare(1, 10)], ""),
@@ -143,10 +142,9 @@ fn a_copy_is_adopted_only_if_the_histories_prove_that_it_is_the_last_and_has_all
         (vec![leaving(2), arriving(3, 20, 10)], "Adopt [n2@10 n3@20] {}"),
         (vec![moved(leaving(2)), arriving(3, 20, 10)], "Lost [n2@10 n3@20] {}"),
         (vec![leaving(1), open(2, 20)], "Adopt [n2@20 n1@10] {}"),
-        (vec![sized(6, leaving(1)), open(2, 20)], "Adopt [n2@20 n1@10] {}"),
+        (vec![sized(6, leaving(1)), open(2, 20)], "Conflict [n1@10 n2@20] {}"),
         (vec![moved(open(1, 10)), open(2, 20)], "Adopt [n2@20 n1@10] {}"),
         (vec![sized(6, moved(leaving(1))), open(2, 20)], "Conflict [n1@10 n2@20] {}"),
-        (vec![short, sized(9, open(2, 20))], "Conflict [n2@20 n1@10] {}"),
         (vec![moved(leaving(1)), forced(open(2, 20))], "Lost [n2@20 n1@10] {}"),
         (vec![open(1, 10), open(2, 20)], "Conflict [n2@20 n1@10] {}"),
         (vec![open(1, 10), arriving(2, 20, 10)], ""),
@@ -183,20 +181,22 @@ fn the_metadata_and_the_census_decide_what_a_copy_means() {
         silence(case);
         case.census.running.insert(Owner { node: "n1".into(), ..owner(9) });
     };
-    let placed_in_this_epoch: fn(&mut Case) = |case| {
-        row(case).stamp.epoch = 2;
-        let holdings = case.census.holdings.get_mut(&owner(1)).expect("it has reported");
-        holdings.missing = [Age { epoch: 2, ..PLACED }].into();
-    };
     let renamed: fn(&mut Case) = |case| row(case).owner.node = "old".into();
     let earlier = [open(1, 10), in_epoch(0, moved(open(2, 8)))];
     let longer = [bare(1, 10), sized(6, moved(bare(2, 8)))];
     let rivals = [open(1, 10), sized(6, open(2, 20))];
-    let short = PartitionCopy { exceeds_handover: true, ..in_epoch(2, moved(open(3, 8))) };
-    let short_and_unserved = [short, in_epoch(2, open(2, 10))];
+    let forced_in_this_epoch: fn(&mut Case) = |case| {
+        row(case).stamp.epoch = 2;
+        row(case).forced_at = Some(10);
+    };
+    let left_behind = in_epoch(2, moved(open(3, 8)));
+    let covered =
+        [PartitionCopy { is_covered: true, ..left_behind.clone() }, in_epoch(2, bare(1, 10))];
+    let uncovered = [left_behind, in_epoch(2, bare(1, 10))];
     type Change = fn(&mut Case);
-    let cases: [(&[_], Change, _, _); 9] = [
-        (&short_and_unserved, placed_in_this_epoch, "Conflict [n2@10 n3@8] {}", true),
+    let cases: [(&[_], Change, _, _); 10] = [
+        (&covered, forced_in_this_epoch, "", false),
+        (&uncovered, forced_in_this_epoch, "Conflict [n1@10 n3@8] {}", true),
         (&earlier, |case| row(case).length = 0, "Conflict [n1@10 n2@8] {}", true),
         (&longer, |_| (), "Conflict [n2@8 n1@10] {}", true),
         (&longer, |case| row(case).forced_at = Some(10), "Conflict [n1@10 n2@8] {}", true),

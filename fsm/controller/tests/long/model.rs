@@ -37,11 +37,11 @@ pub(super) enum Step {
     Start(u64),
     /// Starts a move of which the target has not heard yet.
     StartUnheard(u64),
-    /// Copies the rest and completes the move. The source has not closed its copy yet.
+    /// Copies the rest and completes the move. The source's copy is not in the trash yet.
     Complete,
-    /// Completes the move, and the source closes its copy.
-    CompleteAndClose,
-    /// Removes the trash and the closed copies that the guard releases.
+    /// Completes the move, and the source retires its copy.
+    CompleteAndRetire,
+    /// Removes the copies in the trash that the guard releases.
     Reap,
     Abort,
     /// Continues on this node, while the owner is silent.
@@ -82,7 +82,7 @@ struct Directory {
     placed: (u64, u64),
     records: Records,
     history: Option<CopyHistory>,
-    is_closed: bool,
+    is_retired: bool,
     is_discarded: bool,
     /// The records of later placements that this directory shows may exist.
     leads_to: Records,
@@ -215,7 +215,7 @@ impl World {
                 steps.push(Step::Produce);
             }
             (Some(_), Some(_)) => {
-                steps.extend([Step::Produce, Step::Complete, Step::CompleteAndClose, Step::Abort]);
+                steps.extend([Step::Produce, Step::Complete, Step::CompleteAndRetire, Step::Abort]);
             }
         }
         steps
@@ -229,7 +229,7 @@ impl World {
             Step::Start(node) => next.start(node, true),
             Step::StartUnheard(node) => next.start(node, false),
             Step::Complete => next.complete(false),
-            Step::CompleteAndClose => next.complete(true),
+            Step::CompleteAndRetire => next.complete(true),
             Step::Reap => next.reap(),
             Step::Abort => next.abort(),
             Step::Force(node) => next.force(node),
@@ -288,7 +288,7 @@ impl World {
                 placed,
                 records: FOREIGN_RECORD,
                 history: Some(CopyHistory { stage, forced_at, epoch: SEEDED_EPOCH }),
-                is_closed: false,
+                is_retired: false,
                 is_discarded: false,
                 leads_to: 0,
             });
@@ -318,7 +318,7 @@ impl World {
             placed,
             records: 0,
             history: None,
-            is_closed: false,
+            is_retired: false,
             is_discarded: false,
             leads_to: 0,
         });
@@ -348,8 +348,10 @@ impl World {
         let it = &self.directories[at];
         let is_contradicted =
             |row: Row| it.history.is_some_and(|it2| it2.contradicts(&self.shown(&row, it.placed)));
-        let was_closed = it.is_closed && it.records != 0 && it.placed.0 != self.epoch;
-        !self.absent.contains(&it.node) && !was_closed && !self.now.row.is_some_and(is_contradicted)
+        let was_retired = it.is_retired && it.records != 0 && it.placed.0 != self.epoch;
+        !self.absent.contains(&it.node)
+            && !was_retired
+            && !self.now.row.is_some_and(is_contradicted)
     }
 
     /// The directory that the owner uses.
@@ -408,7 +410,7 @@ impl World {
         Some(at)
     }
 
-    fn complete(&mut self, closes: bool) {
+    fn complete(&mut self, retires: bool) {
         let source = self.served().expect("the owner has its copy");
         let Some(target) = self.fill_target(source) else { return };
         let length = self.records(target).count_ones();
@@ -416,7 +418,7 @@ impl World {
         row.length = length;
         (row.placed, row.node) = row.target.take().expect("it is moving");
         self.record(target, true);
-        self.directories[source].is_closed |= closes;
+        self.directories[source].is_retired |= retires;
     }
 
     fn abort(&mut self) {
@@ -434,7 +436,7 @@ impl World {
         let epoch = self.epoch;
         let forced_at = self.now.row.and_then(|row| row.forced_at);
         self.directories.retain(|it| {
-            let is_redundant = it.is_closed && forced_at <= Some(it.placed.1);
+            let is_redundant = it.is_retired && forced_at <= Some(it.placed.1);
             !(it.placed.0 == epoch && (it.is_discarded || is_redundant))
         });
     }
@@ -533,14 +535,14 @@ impl World {
     }
 
     fn describe(&self, it: &Directory) -> PartitionCopy {
-        let is_counted = self.can_count || it.is_closed || it.records == 0;
+        let is_counted = self.can_count || it.records == 0;
         PartitionCopy {
             node: format!("n{}", it.node),
             topic: TOPIC.to_owned(),
             topic_age: it.topic.into(),
             placed: it.placed.into(),
             length: is_counted.then_some(it.records.count_ones().into()),
-            has_moved: it.is_closed,
+            has_moved: it.is_retired,
             is_discarded: it.is_discarded,
             history: it.history,
             made_by: (it.cluster != cluster(self.epoch)).then(|| it.cluster.to_string()),

@@ -1,14 +1,15 @@
 //! Compares the directory that a placement gets with a model, for any copies on the disk and a power
 //! failure at any point. Each copy with records has a different byte in its log.
 
+use super::covering::{Side, moved};
 use super::{CLUSTER, DISK, Fixed, Node, copy, deleted, empty, status};
 use holdfast_disk::mem_disk::LoseAll;
 use holdfast_disk::{Disk, DiskFile, MemDisk, Mode};
 use holdfast_partitions::guard::{Claim, Guard};
 use holdfast_partitions::keeper::{PassError, Reconciler, Shortfall, Wanted};
-use holdfast_partitions::metadata::{Evidence, Placement};
+use holdfast_partitions::metadata::Evidence;
 use holdfast_partitions::plane::{PartitionStorage, Place};
-use holdfast_partitions::stamp::{CopyStamp, Owner, VolumeId};
+use holdfast_partitions::stamp::{CopyStamp, VolumeId};
 use proptest::option;
 use proptest::prelude::*;
 
@@ -136,18 +137,10 @@ fn open(disk: &MemDisk) -> PartitionStorage<MemDisk> {
 
 /// Trashes the only copy on the disk, because another node has taken over its records.
 fn move_away(disk: &MemDisk) -> Fallible<()> {
-    let placement = Placement {
-        stamp: Relation::Later.stamp().placed,
-        topic: copy(0).topic,
-        partition: 0,
-        owner: Owner { node: "n2".to_owned(), volume: VolumeId(2) },
-        length: 1,
-        forced_at: None,
-    };
-    let live = vec![copy(0).topic, placement.stamp.clone()];
-    let state = Fixed(Ok(Evidence { live, placement: Some(placement), ..empty() }));
-    let host = Node { leader: Some(state.clone()), length: Some(1).into(), ..Node::default() };
-    assert_eq!(Reconciler::new(open(disk), state, host).sweep(1)?.trashed.len(), 1);
+    let records = disk.files().remove(&format!("{}/{LOG}", Place::of(&copy(0)).dir()));
+    let owner = Side::owner(&[(LOG, &records.ok_or("the copy has a log")?)]);
+    let source = Side { disk: disk.clone(), storage: open(disk), copy: copy(0) };
+    source.storage.trash(source.compare_with(&owner)?, &moved())?;
     Ok(())
 }
 

@@ -2,6 +2,9 @@
 #![forbid(unsafe_code)]
 
 mod adoption;
+mod arrival;
+mod covering;
+mod old_copies;
 
 use bytes::Bytes;
 use holdfast_consensus::codec;
@@ -14,12 +17,10 @@ use holdfast_disk::{Disk, MemDisk};
 use holdfast_partitions::clearing::Clearing;
 use holdfast_partitions::guard::inquiry::{self, Question, Reply};
 use holdfast_partitions::guard::{Claim, Guard, Keep, Proof, RuntimeStatus, Verdict};
-use holdfast_partitions::keeper::{Event, Host, Reconciler, Wanted};
-use holdfast_partitions::metadata::{
-    Deletion, Evidence, Metadata, Placement, StateId, Trust, Unreadable,
-};
+use holdfast_partitions::keeper::{Event, Host, Reconciler};
+use holdfast_partitions::metadata::{Deletion, Evidence, Metadata, StateId, Trust, Unreadable};
 use holdfast_partitions::plane::{Cursor, PartitionStorage, Place, Volume};
-use holdfast_partitions::stamp::{CopyStamp, Owner, ResourceKind, Stamp, VolumeId, move_name};
+use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId, move_name};
 use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -223,8 +224,6 @@ struct Node {
     events: RefCell<Vec<&'static str>>,
     /// Overrides the leader's state.
     leader: Option<Fixed>,
-    /// Records in a copy from which its partition has moved away.
-    length: Cell<Option<u64>>,
 }
 
 impl Host for Node {
@@ -241,11 +240,6 @@ impl Host for Node {
         leader(self.leader.as_ref().unwrap_or(&deleted(&copy(0).topic)), &question)
     }
 
-    fn length(&self, place: &Place) -> Option<u64> {
-        assert!(place.to_string().contains("-p00000-m6."), "{place} is not the old copy");
-        self.length.get()
-    }
-
     fn failed(&self, _what: &str, why: &Keep) {
         assert_matches!(why, Keep::Disk(_));
         self.events.borrow_mut().push("failed");
@@ -256,6 +250,8 @@ impl Host for Node {
             Event::Created(..) => "created",
             Event::Permitted(Proof::Local { .. }) => "permitted here",
             Event::Permitted(Proof::Confirmed { .. }) => "permitted by the leader",
+            Event::Permitted(Proof::Covered { .. }) => "covered",
+            Event::Uncovered(_) => "uncovered",
             Event::Trashed(..) => "trashed",
             Event::PutBack(_) => "put back",
             Event::Reaped(_) => "reaped",
@@ -305,182 +301,6 @@ fn reconciler_removes_only_verified_deletions() {
     metadata.becomes(Evidence { state_epoch: 1, ..live });
     assert_eq!(kept(&reconciler, 0), ["other-epoch"]);
     assert_eq!(kept(&reconciler, 0), ["live"]);
-}
-
-/// A state in which the move `incarnation` has taken the partition to another node.
-fn moved_at(incarnation: u64, length: u64, forced_at: Option<u64>) -> Fixed {
-    let placement = Placement {
-        stamp: Stamp { incarnation, ..copy(0).placed },
-        topic: copy(0).topic,
-        partition: 0,
-        owner: Owner { node: "n2".to_owned(), volume: VolumeId(2) },
-        length,
-        forced_at,
-    };
-    let live = vec![copy(0).topic, placement.stamp.clone()];
-    Fixed(Ok(Evidence { live, placement: Some(placement), ..empty() }))
-}
-
-#[test]
-fn moved_copy_is_removed_once_closed_and_transferred() {
-    let moved = |length, forced_at| moved_at(8, length, forced_at);
-    let sweep = |state: &Fixed, length| {
-        let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
-        storage.create(&copy(0)).unwrap();
-        let host =
-            Node { leader: Some(state.clone()), length: Cell::new(length), ..Node::default() };
-        let reconciler = Reconciler::new(storage, state.clone(), host);
-        let sweep = reconciler.sweep(1).unwrap();
-        assert_eq!(sweep.kept.len() + sweep.trashed.len(), 1);
-        (sweep.kept.first().map(|(_, keep)| keep.code()), reconciler)
-    };
-    assert_eq!(sweep(&moved(5, None), None).0, Some("in-use"), "the copy is not closed");
-    assert_eq!(sweep(&moved(5, None), Some(6)).0, Some("shorter"));
-    assert_eq!(sweep(&moved(5, Some(8)), Some(0)).0, Some("forced"));
-    let (kept, reconciler) = sweep(&moved(5, None), Some(5));
-    assert_eq!(kept, None);
-    // The leader confirms again before permanent removal, but only after the delay.
-    for (now, entries, questions) in [(0, 1, 1), (9, 1, 1), (10, 1, 2), (10, 0, 2)] {
-        assert_eq!(reconciler.look_through_trash(now, 10), Ok(entries), "{now}");
-        assert_eq!(reconciler.host().questions.get(), questions, "{now}");
-    }
-    let events = reconciler.host().events.take();
-    assert_eq!(events[1..], ["trashed", "permitted by the leader", "reaped"], "{events:?}");
-}
-
-/// The first move lacks the sixth record. The second has ten, but the last five were appended by the second owner.
-#[test]
-fn later_move_does_not_end_the_quarantine_of_a_longer_copy() {
-    let mut disk = MemDisk::new();
-    let mut sweep_after_restart = |state: Fixed| {
-        disk = disk.crash(&mut LoseAll);
-        let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
-        storage.create(&copy(0)).unwrap();
-        let length = Cell::new(Some(6));
-        let host = Node { leader: Some(state.clone()), length, ..Node::default() };
-        Reconciler::new(storage, state, host).sweep(1).unwrap().kept
-    };
-    let quarantined = [(Place::of(&copy(0)), Keep::Shorter { reported: 5, mine: 6 })];
-    assert_eq!(sweep_after_restart(moved_at(8, 5, None)), quarantined);
-    assert_eq!(sweep_after_restart(moved_at(9, 10, None)), quarantined);
-
-    // A repair continues from the copy, which may then grow and move as any other.
-    let storage = PartitionStorage::open(disk, CLUSTER, "n1", DISK).unwrap();
-    let reconciler = Reconciler::new(storage, Fixed(Ok(empty())), Node::default());
-    let chosen = CopyStamp { placed: Stamp { incarnation: 10, ..copy(0).placed }, ..copy(0) };
-    let wanted = vec![Wanted { copy: chosen.clone(), length: Some(0) }];
-    reconciler.provide(wanted, 0, &|_| copy(0), &|_| true).unwrap();
-    assert_eq!(reconciler.host().events.take(), ["put back"]);
-    assert_eq!(reconciler.plane().check_handover(&chosen, 7), Ok(()));
-}
-
-/// The broker of the source is down during both moves, and closes its copy with six records afterwards.
-#[test]
-fn copy_that_is_closed_late_is_compared_with_each_move() {
-    let kept_after = |reported: &[u64]| {
-        let mut disk = MemDisk::new();
-        let mut sweep_after_restart = |state: Fixed, length| {
-            disk = disk.crash(&mut LoseAll);
-            let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
-            let place = storage.create(&copy(0)).unwrap();
-            assert!(storage.is_unused(&place), "the node's own files are not records");
-            let length = Cell::new(length);
-            let host = Node { leader: Some(state.clone()), length, ..Node::default() };
-            let sweep = Reconciler::new(storage, state, host).sweep(1).unwrap();
-            sweep.kept.first().map(|(_, keep)| keep.clone())
-        };
-        for (incarnation, length) in (8..).zip(reported) {
-            let kept = sweep_after_restart(moved_at(incarnation, *length, None), None);
-            assert_eq!(kept, Some(Keep::InUse));
-        }
-        sweep_after_restart(moved_at(20, 10, None), Some(6))
-    };
-    let quarantined = Some(Keep::Shorter { reported: 5, mine: 6 });
-    assert_eq!(kept_after(&[5]), quarantined);
-    assert_eq!(kept_after(&[5, 8]), quarantined);
-    assert_eq!(kept_after(&[6, 5]), quarantined);
-    assert_eq!(kept_after(&[6, 8]), None);
-}
-
-/// A restore can undo the forced move. The copy then grows, and must be able to move as any other.
-#[test]
-fn forced_move_leaves_no_length_in_an_open_copy() {
-    let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
-    let place = storage.create(&copy(0)).unwrap();
-    let reconciler = Reconciler::new(storage, moved_at(8, 0, Some(8)), Node::default());
-    assert_eq!(reconciler.sweep(1).unwrap().kept, [(place, Keep::Forced { at: 8 })]);
-    assert_eq!(reconciler.plane().check_handover(&copy(0), 6), Ok(()));
-}
-
-#[test]
-fn copy_from_before_a_restore_is_compared_with_each_move() {
-    let restored = |epoch, incarnation, length| {
-        let mut state = moved_at(incarnation, length, None).0.unwrap();
-        state.state_epoch = 1;
-        state.placement.as_mut().unwrap().stamp.epoch = epoch;
-        state
-    };
-    // A move that was in progress in the backup keeps its epoch.
-    for epoch_of_first_move in [0, 1] {
-        let storage = PartitionStorage::open(MemDisk::new(), CLUSTER, "n1", DISK).unwrap();
-        storage.create(&copy(0)).unwrap();
-        let metadata = Changing(RefCell::new(Fixed(Ok(Evidence { state_epoch: 1, ..empty() }))));
-        let host = Node { leader: Some(Fixed(Ok(restored(1, 9, 10)))), ..Node::default() };
-        let reconciler = Reconciler::new(storage, &metadata, host);
-        let provide = |wanted| reconciler.provide(wanted, 0, &CopyStamp::clone, &|_| true).unwrap();
-        provide(vec![Wanted { copy: copy(0), length: Some(0) }]);
-        metadata.becomes(restored(epoch_of_first_move, 8, 5));
-        provide(Vec::new());
-        metadata.becomes(restored(1, 9, 10));
-        reconciler.host().length.set(Some(6));
-        provide(Vec::new());
-        let kept = reconciler.sweep(1).unwrap().kept;
-        assert_matches!(kept[..], [(_, Keep::Shorter { reported: 5, mine: 6 })]);
-    }
-}
-
-#[test]
-fn failed_writes_leave_no_temporary_files() {
-    let disk = MemDisk::new();
-    let storage = PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
-    storage.create(&copy(0)).unwrap();
-    let host = Node { length: Cell::new(Some(6)), ..Node::default() };
-    let reconciler = Reconciler::new(storage, moved_at(8, 5, None), host);
-    for op in [Op::Write, Op::Sync, Op::Rename] {
-        disk.fail_next(op, "data/tmp/");
-        reconciler.sweep(1).unwrap();
-        assert_eq!(reconciler.host().events.take(), ["failed"], "{op:?}");
-        assert_eq!(disk.list("data/tmp").unwrap(), [""; 0], "{op:?}");
-    }
-}
-
-#[test]
-fn quarantine_of_a_longer_copy_outlasts_a_full_disk_and_the_trash() {
-    let disk = MemDisk::new();
-    let open = || PartitionStorage::open(disk.clone(), CLUSTER, "n1", DISK).unwrap();
-    let later = moved_at(9, 10, None);
-    let host =
-        || Node { leader: Some(later.clone()), length: Cell::new(Some(6)), ..Node::default() };
-    let metadata = Changing(RefCell::new(moved_at(8, 5, None)));
-    let reconciler = Reconciler::new(open(), &metadata, host());
-    let place = reconciler.plane().create(&copy(0)).unwrap();
-    let quarantined = [(place, Keep::Shorter { reported: 5, mine: 6 })];
-    disk.set_budget(Some(disk.used()));
-    assert_eq!(reconciler.sweep(1).unwrap().kept, quarantined);
-    assert_eq!(reconciler.host().events.take(), ["failed"]);
-    disk.set_budget(None);
-    metadata.becomes(later.0.clone().unwrap());
-    assert_eq!(reconciler.sweep(1).unwrap().kept, quarantined);
-
-    // The previous release ignores the record.
-    let claim = Claim::MovedAway { copy: copy(0), length: 6 };
-    let ask = |question: Bytes| leader(&later, &question);
-    let permit = Guard::new().ask_leader(claim, &later, status, 1, ask).unwrap();
-    reconciler.plane().trash_moved(permit, &later, || Ok(6)).unwrap();
-    let restarted = Reconciler::new(open(), &metadata, host());
-    for now in [0, 10, 20] {
-        assert_eq!(restarted.look_through_trash(now, 10), Ok(1), "{now}");
-    }
 }
 
 #[test]

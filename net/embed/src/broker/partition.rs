@@ -13,7 +13,8 @@ use tokio::sync::watch;
 /// This node's copy of a partition. A clone is another handle.
 ///
 /// The broker may create any files in the copy's directory, except `stamp`, `closed`, `in-use`, `holdfast-handover`
-/// and `cursor-*`.
+/// and `cursor-*`. Its old copy is removed after a move only if the new one has the same files with the same bytes. It can
+/// exempt indexes and expired segments in the file `holdfast-ignore`, which the book's page on the guard describes.
 #[derive(Clone)]
 pub struct Partition {
     copy: Arc<LocalCopy>,
