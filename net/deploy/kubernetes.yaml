@@ -93,7 +93,7 @@ spec:
       terminationGracePeriodSeconds: 70
       containers:
         - name: holdfast
-          image: holdfast:0.2.0
+          image: holdfast:0.3.0
           imagePullPolicy: IfNotPresent
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"250m","memory":"256Mi"}}
           securityContext:
