@@ -9,7 +9,7 @@ use holdfast_partitions::guard::{Claim, Guard};
 use holdfast_partitions::keeper::{PassError, Reconciler, Shortfall, Wanted};
 use holdfast_partitions::metadata::Evidence;
 use holdfast_partitions::plane::{PartitionStorage, Place};
-use holdfast_partitions::stamp::{CopyStamp, VolumeId};
+use holdfast_partitions::stamp::CopyStamp;
 use proptest::option;
 use proptest::prelude::*;
 

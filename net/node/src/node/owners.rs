@@ -2,19 +2,24 @@
 
 use super::Node;
 use super::copy::exists;
+use super::policy::ensure_secret;
 use crate::broker::in_directory;
 use crate::error::Error;
 use bytes::Bytes;
+use holdfast_env as env;
 use holdfast_fsm::records::{CopyStamp, Owner};
 use holdfast_partitions::guard::Keep;
 use holdfast_partitions::plane::Place;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
 /// How long an owner may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A member may not have applied the members' secret yet, so a rejected request is repeated this often, at this interval.
+const SECRET_ATTEMPTS: usize = 5;
+const SECRET_PAUSE: Duration = Duration::from_millis(100);
 
 /// An owner's report on its copy of a partition.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -89,9 +94,24 @@ pub(crate) async fn request(
     let unreachable = |why| Silent::Unreachable { node: to.to_owned(), why };
     let peer = node.peers().seen().remove(to);
     let peer = peer.ok_or_else(|| unreachable("it has not connected".to_owned()))?;
+    if node.config().token.is_none() {
+        ensure_secret(node, within).await;
+    }
     let credential = node.sign_request(&method, path).await;
-    let sent = node.http.send_as(credential, &peer.hello.http, method, path, body, within);
-    let response = sent.await.map_err(|why| unreachable(why.to_string()))?;
+    let send = || async {
+        let http = &peer.hello.http;
+        let sent =
+            node.http.send_as(credential.clone(), http, method.clone(), path, body.clone(), within);
+        sent.await.map_err(|why| unreachable(why.to_string()))
+    };
+    let mut response = send().await?;
+    for _ in 0..SECRET_ATTEMPTS {
+        if response.status != StatusCode::UNAUTHORIZED {
+            break;
+        }
+        env::sleep(SECRET_PAUSE).await;
+        response = send().await?;
+    }
     if response.status.is_success() {
         return Ok(response.body);
     }
@@ -99,7 +119,7 @@ pub(crate) async fn request(
     if error["code"] == "no_such_route" {
         return Err(Silent::Outdated(to.to_owned()));
     }
-    let why = error["error"].as_str().map_or_else(|| response.status.to_string(), str::to_owned);
+    let why = error["message"].as_str().map_or_else(|| response.status.to_string(), str::to_owned);
     Err(Silent::Rejected { node: to.to_owned(), why })
 }
 

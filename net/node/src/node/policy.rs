@@ -32,8 +32,14 @@ pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
 /// The record names no policy, so that upgrading one member does not lock out the clients of the others.
 pub(crate) async fn provide_secret(node: &Node, within: Duration) {
     let config = node.config();
-    let needs_secret = config.token.is_none() && is_reachable(config);
-    if needs_secret && node.has_caught_up() && node.auth().lacks_record(node).await {
+    if config.token.is_none() && is_reachable(config) {
+        ensure_secret(node, within).await;
+    }
+}
+
+/// Commits the members' secret unless it exists. A cluster on loopback needs it only once a member compares a copy.
+pub(super) async fn ensure_secret(node: &Node, within: Duration) {
+    if node.has_caught_up() && node.auth().lacks_record(node).await {
         commit_record(node, None, within).await;
     }
 }

@@ -191,7 +191,7 @@ async fn ask(node: &Node, peer: &KnownPeer, path: &str) -> Result<(Owner, Holdin
         node.http.once_as(credential, &peer.hello.http, Method::GET, path, TIMEOUT).await;
     let response = response.map_err(|why| Silence::Failed(why.to_string()))?;
     if response.status != StatusCode::OK {
-        let why = response.json()["error"].as_str().map(str::to_owned);
+        let why = response.json()["message"].as_str().map(str::to_owned);
         return Err(Silence::Failed(why.unwrap_or_else(|| response.status.to_string())));
     }
     let holdings = serde_json::from_slice::<Holdings>(&response.body);
