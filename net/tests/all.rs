@@ -29,6 +29,7 @@ mod etcd_access;
 mod etcd_limits;
 mod etcd_operators;
 mod etcd_watchers;
+mod forced_moves;
 mod full_history;
 mod health;
 mod history;

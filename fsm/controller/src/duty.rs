@@ -9,6 +9,7 @@ use holdfast_fsm::expire::Expire;
 use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::streams::StreamCommand;
+use holdfast_fsm::transaction::Transaction;
 use holdfast_fsm::{Answer, Command, ReadError, View};
 
 /// A background task of the metadata store, as a state machine.
@@ -102,6 +103,8 @@ pub enum Proposal {
     Assign(AssignToMember),
     /// Gives a partition to the node that has its volume now.
     Reassign(Reassign),
+    /// Changes several keys atomically.
+    Transaction(Transaction),
     /// Deletes expired keys.
     Expire(Expire),
     /// Removes tombstones.
@@ -122,6 +125,7 @@ impl Proposal {
             Self::Command(command) => command.encode_unique(None, request),
             Self::Assign(assign) => assign.encode(request),
             Self::Reassign(reassign) => reassign.encode(request),
+            Self::Transaction(transaction) => transaction.encode(None, request),
             Self::Expire(expire) => expire.encode(request),
             Self::Reap(reap) => reap.encode(request),
             Self::Trim => StreamCommand::Trim.encode(None, request),

@@ -50,6 +50,7 @@ pub mod reaping;
 pub mod records;
 pub mod repair;
 pub mod retention;
+pub mod revocation;
 mod separation;
 pub mod takeover;
 

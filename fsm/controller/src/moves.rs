@@ -20,6 +20,7 @@ use crate::move_gate::{TakeCensus, census_pause};
 use crate::ownership::{Ownership, any_changed, eligible};
 use crate::records::{Codec, PartitionGoals, Rules, brokers};
 use crate::repair::Plan;
+use crate::revocation::{self, LiveLease, OldCopy};
 use crate::{Action, Context, Duty, Event, Notice, Observation, Proposal, Reply, Step};
 use bytes::Bytes;
 use holdfast_consensus::{Membership, Micros, Term};
@@ -45,7 +46,7 @@ const ABORT_AFTER: Duration = Duration::from_secs(30);
 ///
 /// Invariants: a leader plans only after a barrier in its own term. A move is completed without its
 /// records only if an operator declared the volume lost and this leader has observed it silent for
-/// [`LOST_AFTER`] without interruption.
+/// [`LOST_AFTER`] without interruption. The lease of its broker is [revoked](crate::revocation) first.
 #[derive(Debug, Default)]
 pub struct Moves {
     /// The term in which a barrier last succeeded.
@@ -72,6 +73,8 @@ struct Checked {
 struct Memory {
     silent_since: BTreeMap<Owner, Micros>,
     settled: Option<Settled>,
+    /// The nodes whose brokers' leases were revoked, each with the time until which that allows forced moves.
+    revoked_until: BTreeMap<String, Micros>,
 }
 
 /// The last pass, if it found nothing to do.
@@ -105,6 +108,10 @@ enum InFlight {
         started: Micros,
         live: Vec<Owner>,
     },
+    Revocations {
+        started: Micros,
+        nodes: BTreeSet<String>,
+    },
     Pass {
         started: Micros,
         ends_rebalance: bool,
@@ -125,6 +132,15 @@ impl Duty for Moves {
             (Event::Proposed(replies), Some(InFlight::VolumesReturned)) => {
                 if !goals_stored(&replies) {
                     self.memory = Memory::default();
+                }
+            }
+            (Event::Proposed(replies), Some(InFlight::Revocations { started, nodes })) => {
+                let until = started + revocation::VALID_MS * 1000;
+                let revoked =
+                    nodes.into_iter().zip(&replies).filter(|it| revocation::has_revoked(it.1));
+                self.memory.revoked_until.extend(revoked.map(|(node, _)| (node, until)));
+                if replies.iter().all(revocation::has_revoked) {
+                    return Ok(Action::Wait(0));
                 }
             }
             (Event::Proposed(replies), Some(InFlight::VoterJoined)) => {
@@ -201,7 +217,10 @@ impl Moves {
             goals.clear_lost(live);
             self.in_flight = Some(InFlight::VolumesReturned);
         } else {
-            let planned = plan(&ownership, live, &|owner| memory.silence(owner, observed.now), cx);
+            let planned = plan(&ownership, live, &memory, cx)?;
+            if !planned.revocations.is_empty() {
+                return Ok(self.revoke(planned.revocations, memory, observed.now));
+            }
             commands = planned.at_once;
             let is_still = commands.is_empty()
                 && planned.after_census.is_empty()
@@ -233,6 +252,19 @@ impl Moves {
         let settled = is_settled.then_some(Settled { inputs, position, are_goals_met });
         self.memory = Memory { settled, ..memory };
         Ok(Action::Propose(commands.into_iter().map(Proposal::Command).collect()))
+    }
+
+    fn revoke(
+        &mut self,
+        nodes: BTreeSet<String>,
+        memory: Memory,
+        now: Micros,
+    ) -> Action<TakeCensus> {
+        let proposals = nodes.iter().map(|node| Proposal::Transaction(revocation::revoke(node)));
+        let action = Action::Propose(proposals.collect());
+        self.memory = memory;
+        self.in_flight = Some(InFlight::Revocations { started: now, nodes });
+        action
     }
 }
 
@@ -285,6 +317,11 @@ impl Memory {
         self.silent_since = silent.map(|owner| (owner.clone(), since(owner))).collect();
     }
 
+    /// True if a forced move that is proposed now ends before the revocation does.
+    fn has_revoked(&self, node: &str, now: Micros) -> bool {
+        self.revoked_until.get(node).is_some_and(|until| now + Moves::TIMEOUT <= *until)
+    }
+
     fn silence(&self, owner: &Owner, now: Micros) -> Duration {
         let since = self.silent_since.get(owner).copied().unwrap_or(now);
         Duration::from_micros(now.saturating_sub(since))
@@ -325,16 +362,21 @@ struct Planned {
     at_once: Vec<Command>,
     /// These start the other moves.
     after_census: Vec<Command>,
+    /// The nodes whose brokers' leases must be revoked before their partitions are taken.
+    revocations: BTreeSet<String>,
 }
 
 /// Returns the commands that abort, force and start moves.
 fn plan(
     ownership: &Ownership,
     live: &[Owner],
-    silence: &dyn Fn(&Owner) -> Duration,
+    memory: &Memory,
     cx: &mut Context<'_>,
-) -> Planned {
+) -> Result<Planned, ReadError> {
     let goals = &ownership.wishes;
+    let now = cx.observed.now;
+    let silence = |owner| memory.silence(owner, now);
+    let mut revocations = BTreeSet::new();
     let (mut commands, mut active) = (Vec::new(), 0);
     for row in &ownership.moving {
         let Some(target) = &row.target else { continue };
@@ -349,11 +391,19 @@ fn plan(
         if goals.drains(&to.node) || goals.is_lost(to) || serves_goal && target_failed {
             commands.push(abort(row, incarnation));
         } else if goals.is_lost(from) && silence(from) >= LOST_AFTER && live.contains(to) {
-            cx.notices.push(Notice::Warning(format!(
-                "{} takes over partition {} of {} without the records of {}, which is lost",
-                to.node, row.partition, row.topic.name, from.node
-            )));
-            commands.push(complete(row, incarnation, 0, true));
+            let copy = OldCopy::lost_by(&from.node, live);
+            if let Some(lease) = LiveLease::find(cx.view, &from.node, copy)? {
+                let text = format!("the partitions of a lost disk cannot move yet: {lease}");
+                cx.notices.push(Notice::Persistent { subject: "broker lease", text });
+            } else if copy == OldCopy::Offered && !memory.has_revoked(&from.node, now) {
+                revocations.insert(from.node.clone());
+            } else {
+                cx.notices.push(Notice::Warning(format!(
+                    "{} takes over partition {} of {} without the records of {}, which is lost",
+                    to.node, row.partition, row.topic.name, from.node
+                )));
+                commands.push(complete(row, incarnation, 0, true));
+            }
         }
         // A move that waits for an unavailable node must not block the others.
         active += usize::from((live.contains(from) || goals.is_lost(from)) && live.contains(to));
@@ -362,13 +412,14 @@ fn plan(
     let abandoned = ownership.abandoned(live, room);
     if ownership.holds_moves || !abandoned.is_empty() {
         commands.extend(abandoned.into_iter().map(start));
-        return Planned { at_once: commands, after_census: Vec::new() };
+        return Ok(Planned { at_once: commands, after_census: Vec::new(), revocations });
     }
     let mut moves = ownership.drained(live, room);
     if moves.is_empty() && goals.rebalance {
         moves = ownership.rebalanced(live, room);
     }
-    Planned { at_once: commands, after_census: moves.into_iter().map(start).collect() }
+    let after_census = moves.into_iter().map(start).collect();
+    Ok(Planned { at_once: commands, after_census, revocations })
 }
 
 /// If the record has changed since it was read, the command fails and the next pass decides again.

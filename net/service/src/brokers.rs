@@ -7,7 +7,8 @@ use bytes::Bytes;
 use holdfast_consensus::MemberId;
 use holdfast_controller::records::PartitionGoals;
 use holdfast_controller::records::brokers::{
-    self, Broker, Registration as Record, lease_key, record_key, renewable_key,
+    self, Broker, Registration as Record, hold_key, lease_key, record_key, renewable_key,
+    revoked_key,
 };
 use holdfast_fsm::transaction::{Compare, Operation, Outcome, Transaction};
 use holdfast_fsm::{ReadError, View};
@@ -204,6 +205,59 @@ async fn must_be_of_member(
     record.is_of(name, &members).ok_or_else(|| lease_lost(name, fence))
 }
 
+/// Returns the transaction that acquires a lease. If it fails, it reads the lease, the hold and the registration.
+///
+/// After a forced move or a replacement, a running broker may have an outdated list of partitions. Only its own node
+/// grants it a lease then, because only that node can correct the list.
+async fn acquisition(
+    node: &Node,
+    view: &Reader,
+    name: &str,
+    record: &Record,
+) -> Result<Transaction, Error> {
+    let mut absent = vec![lease_key(name), hold_key(name)];
+    if node.member().0 != record.member {
+        absent.push(revoked_key(name));
+        let key = record_key(name);
+        let last = reading(view, move |view| view.kv_get(&key)).await??.value;
+        let is_replaced = last.is_some_and(|it| Record::parse(&it.value).member != record.member);
+        absent.extend(is_replaced.then(|| record_key(name)));
+    }
+    let value = serde_json::to_vec(record).map_err(|e| Error::internal(e.to_string()))?;
+    let read = [lease_key(name), hold_key(name), record_key(name)];
+    Ok(Transaction {
+        compare: absent.into_iter().map(|key| Compare::Absent { key }).collect(),
+        then: vec![
+            Operation::Put { key: record_key(name), value: value.into(), ttl_ms: None },
+            Operation::Put { key: renewable_key(name), value: Bytes::new(), ttl_ms: None },
+            Operation::Delete { key: revoked_key(name) },
+            put_lease(name, record),
+        ],
+        otherwise: read.map(|key| Operation::Get { key }).into(),
+    })
+}
+
+/// Returns the fencing token and the record of the broker whose lease has made an [`acquisition`] fail.
+fn holder(name: &str, outcomes: &[Outcome]) -> Result<(u64, Record), Error> {
+    match outcomes {
+        [Outcome::Missing, Outcome::Missing, _] => {
+            let why = format!(
+                "partitions may have been taken from {name}, so its broker must register at {name} itself, and then list \
+                 its partitions again"
+            );
+            Err(Error::new(Kind::Unavailable, "wrong_node", why).not_committed())
+        }
+        [Outcome::Missing, ..] => {
+            let why = format!(
+                "a forced move is taking partitions from {name}; try again in a few seconds"
+            );
+            Err(Error::new(Kind::Conflict, "lease_held", why))
+        }
+        [.., Outcome::Value { modified, value }] => Ok((*modified, Record::parse(value))),
+        _ => Ok((0, Record::default())),
+    }
+}
+
 fn listing(view: &View) -> Result<(u64, Brokers), ReadError> {
     let (found, goals) = (brokers::all(view)?, goals(view)?);
     let listed = |Broker { node, record, fence, is_alive }| {
@@ -259,26 +313,16 @@ impl Service {
             return Err(Error::new(Kind::NotFound, "not_found", why));
         };
         let record = request.checked(member)?;
-        let value = serde_json::to_vec(&record).map_err(|e| Error::internal(e.to_string()))?;
-        let acquire = Transaction {
-            compare: vec![Compare::Absent { key: lease_key(&name) }],
-            then: vec![
-                Operation::Put { key: record_key(&name), value: value.into(), ttl_ms: None },
-                Operation::Put { key: renewable_key(&name), value: Bytes::new(), ttl_ms: None },
-                put_lease(&name, &record),
-            ],
-            otherwise: vec![Operation::Get { key: record_key(&name) }],
-        };
-        let Executed { at, succeeded: was_free, outcomes: mut found } =
+        let acquire = acquisition(node, &view, &name, &record).await?;
+        let Executed { at, succeeded, outcomes } =
             propose(node, &acquire, None, timeout_ms).await?;
-        let (fence, holder) = match found.pop() {
-            _ if was_free => {
-                cx.audit(node, &format!("register the broker of {name}"), "done");
-                return Ok((true, granted(&view, &name, &record, at.index.0).await?));
-            }
-            Some(Outcome::Value { modified, value }) => (modified, Record::parse(&value)),
-            _ => (0, Record::default()),
-        };
+        if succeeded {
+            cx.audit(node, &format!("register the broker of {name}"), "done");
+            // The broker's next listing on this node must show every forced move before its lease.
+            require_applied(node, at.index.0)?;
+            return Ok((true, granted(&view, &name, &record, at.index.0).await?));
+        }
+        let (fence, holder) = holder(&name, &outcomes)?;
         if holder != record {
             let why = format!(
                 "the broker at {:?} has the lease of {name}; it ends {} ms after its last heartbeat",
@@ -291,7 +335,7 @@ impl Service {
         Ok((false, granted(&view, &name, &record, fence).await?))
     }
 
-    /// Renews a lease, even after it has expired, unless it was released or acquired again.
+    /// Renews a lease, even after it has expired, unless it was released, revoked or acquired again.
     pub async fn broker_heartbeat(
         &self,
         cx: &Context,

@@ -41,6 +41,7 @@ mod read;
 pub mod remotes;
 pub mod repair;
 pub mod report;
+mod revocation;
 mod roster;
 mod schema;
 pub mod schemas;

@@ -3,14 +3,16 @@
 use super::comparison::check_arrival;
 use super::leader::{POLL_EVERY, Pending, Progress, Relay, Routed};
 use super::partitions::Partition;
+use super::revocation::{revoke_lease, waits_for_broker};
 use super::{Context, Need, Service};
 use holdfast_consensus::Membership;
 use holdfast_controller::Proposal;
 use holdfast_controller::moves::{self, LOST_AFTER};
 use holdfast_controller::records::PartitionGoals;
+use holdfast_controller::revocation::OldCopy;
 use holdfast_env as env;
 use holdfast_fsm::command::SetTarget;
-use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_fsm::records::{Assignment, Owner, VolumeId};
 use holdfast_fsm::{Answer, Command, rules};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
@@ -88,7 +90,9 @@ impl Service {
         }
         let pending = |why: Pending| Ok(Routed::Local(Progress::Pending(why)));
         let row = self.assignment(cx, (topic, number)).await?;
-        while let Some(why) = if lost && !is_recorded { too_early(node, &row)? } else { None } {
+        while let Some(why) =
+            if lost && !is_recorded { not_lost_yet(node, &row).await? } else { None }
+        {
             if clock::instant() >= until {
                 return pending(Pending::new(why));
             }
@@ -134,10 +138,15 @@ impl Service {
         let changed = row.stamp.incarnation != of;
         if changed {
             let is_running = row.target.as_ref().is_some_and(|it| it.stamp.incarnation == of);
-            if is_running && !forced {
+            let mut cx = cx.clone();
+            if is_running && forced {
+                let copy = old_copy(&self.node, &row).await;
+                let deadline = revoke_lease(&self.node, &row.owner.node, copy, cx.timeout_ms());
+                cx = cx.with_timeout(deadline.await?.left_ms());
+            } else if is_running {
                 check_arrival(&self.node, &row).await?;
             }
-            moved(self, cx, &moves::complete(&row, of, length, forced)).await?;
+            moved(self, &cx, &moves::complete(&row, of, length, forced)).await?;
         } else if row.length != length {
             return Err(Error::conflict(format!(
                 "move {of} was already completed with the length {}, and that cannot be changed; the old copy is \
@@ -282,6 +291,38 @@ pub(super) fn too_early(node: &Node, row: &Assignment) -> Result<Option<String>,
     let why =
         || format!("{name} responded recently; it counts as lost after {LOST_AFTER:?} of silence");
     Ok((silent < LOST_AFTER).then(why))
+}
+
+/// Returns why a move from a supposedly lost owner must wait for that node or for its broker.
+async fn not_lost_yet(node: &Node, row: &Assignment) -> Result<Option<String>, Error> {
+    if let Some(why) = too_early(node, row)? {
+        return Ok(Some(why));
+    }
+    waits_for_broker(node, &row.owner.node, lost_copy(node, &row.owner.node)?).await
+}
+
+/// Classifies a copy that the node `owner` is declared to have lost. Only the leader knows the live nodes.
+pub(super) fn lost_copy(node: &Node, owner: &str) -> Result<OldCopy, Error> {
+    let published = node.published();
+    let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
+    Ok(OldCopy::lost_by(owner, &node.live_owners(replica)))
+}
+
+/// Finds out whether the member with the owner's name may offer the partition to its broker.
+async fn old_copy(node: &Node, row: &Assignment) -> OldCopy {
+    let me = node.owner();
+    let peer = node.peers().seen().remove(&row.owner.node).map(|it| VolumeId(it.hello.volume));
+    let volume = (me.node == row.owner.node).then_some(me.volume).or(peer);
+    // A node that has not opened its partitions yet reports no volume.
+    if volume.is_some_and(|it| it != row.owner.volume && it != VolumeId::default()) {
+        return OldCopy::NotOffered;
+    }
+    match wanted(row, &row.owner).next() {
+        Some(copy) if presence(node, &row.owner, &copy).await == Presence::Missing => {
+            OldCopy::NotOffered
+        }
+        _ => OldCopy::Offered,
+    }
 }
 
 /// Proposes a command about a move, and returns the move's number.

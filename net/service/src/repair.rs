@@ -10,6 +10,7 @@ pub use types::{Copies, RepairPlan, Repaired};
 
 use super::leader::{Pending, Progress, Relay, Routed};
 use super::moves::{move_number, too_early};
+use super::revocation::{revoke_lease, waits_for_broker};
 use super::{Context, Need, Service};
 use holdfast_consensus::LogId;
 use holdfast_controller::Proposal;
@@ -17,6 +18,7 @@ use holdfast_controller::moves::partition_ref;
 use holdfast_controller::ownership::Ownership;
 use holdfast_controller::records::Decision;
 use holdfast_controller::repair::{Finding, Judgement, PartitionCopy, Plan, Source, Verdict, age};
+use holdfast_controller::revocation::OldCopy;
 use holdfast_env as env;
 use holdfast_fsm::Answer;
 use holdfast_fsm::assign::Reassign;
@@ -134,7 +136,8 @@ impl Service {
         let mut ownership = scanning(view, move |view| Ownership::read(view, &members)).await??;
         store::require_supported(node, &kind::REASSIGN.to_le_bytes())?;
         let mut targets = Vec::new();
-        for (Finding { row, .. }, source) in due {
+        for (finding, source) in due {
+            let row = &finding.row;
             if let Some(why) = too_early(node, row)? {
                 return Ok(Some(why));
             }
@@ -145,8 +148,12 @@ impl Service {
                 )));
             }
             let target = new_owner(row, *source, &live, &ownership)?;
+            let copy = old_copy(finding, &target, &live);
+            if let Some(why) = waits_for_broker(node, &row.owner.node, copy).await? {
+                return Ok(Some(why));
+            }
             *ownership.owned.entry(target.clone()).or_default() += 1;
-            targets.push(target);
+            targets.push((target, copy));
         }
         store_lineage(node, plan).await?;
         for ((finding, source), target) in due.iter().zip(targets).take(PER_ROUND) {
@@ -166,9 +173,10 @@ impl Service {
         view: &Reader,
         pass: &Pass,
         (finding, source): (&Finding, Source<'_>),
-        target: Owner,
+        (target, old_copy): (Owner, OldCopy),
     ) -> Result<Option<String>, Error> {
         let row = &finding.row;
+        let deadline = revoke_lease(&self.node, &row.owner.node, old_copy, None).await?;
         let from = match source {
             Source::Copy(copy) => Some(copy),
             Source::EmptyOn(_) | Source::Empty => None,
@@ -187,10 +195,19 @@ impl Service {
         }
         let to = SetTarget { of: partition_ref(row), placed: row.stamp.incarnation, target };
         let proposal = Proposal::Reassign(Reassign { to, forced: true });
-        let result = store::propose_in(&self.node, pass, &proposal, None).await;
+        let result = store::propose_in(&self.node, pass, &proposal, deadline.left_ms()).await;
         audit.finish_command(&result);
         Ok(move_number(result?.1).err().map(|why| why.message))
     }
+}
+
+/// Returns whether a broker other than the target's may serve the partition now.
+fn old_copy(finding: &Finding, target: &Owner, live: &[Owner]) -> OldCopy {
+    let owner = &finding.row.owner.node;
+    if finding.served.is_some() && target.node != *owner {
+        return OldCopy::Offered;
+    }
+    OldCopy::lost_by(owner, live)
 }
 
 /// Stores the clusters whose copies the plan has considered, so that a new owner continues from the same ones.

@@ -9,6 +9,8 @@
 //! Invariant: a lease belongs to the instance in the registration. While the registration and the
 //! marker are unchanged, no other instance has held the lease and this one has not released it. A
 //! heartbeat may then restore an expired lease with the same token.
+//!
+//! A forced move [revokes](crate::revocation) an ended lease. It removes the marker, and writes two more keys.
 
 use super::Codec;
 use bytes::Bytes;
@@ -104,6 +106,18 @@ pub fn lease_key(node: &str) -> Bytes {
 #[must_use]
 pub fn renewable_key(node: &str) -> Bytes {
     format!("{PREFIX}renewable/{node}").into()
+}
+
+/// Returns the key that rejects registrations while a forced move may be in flight. It has a TTL and an empty value.
+#[must_use]
+pub fn hold_key(node: &str) -> Bytes {
+    format!("{PREFIX}hold/{node}").into()
+}
+
+/// Returns the key that exists from a forced move until the next registration. Its value is empty.
+#[must_use]
+pub fn revoked_key(node: &str) -> Bytes {
+    format!("{PREFIX}revoked/{node}").into()
 }
 
 /// Returns the registered brokers of the current members, sorted by node.

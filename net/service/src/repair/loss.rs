@@ -1,6 +1,8 @@
 //! The commands that declare a disk lost. They go through the repair, which is the only gate for giving up records.
 
 use super::store_lineage;
+use crate::moves::lost_copy;
+use crate::revocation::waits_for_broker;
 use crate::{Context, Service};
 use holdfast_controller::records::{Drain, PartitionGoals};
 use holdfast_controller::repair::{Census, Choices, Plan, Verdict};
@@ -78,6 +80,9 @@ impl Service {
     ) -> Result<Option<String>, Error> {
         let choices = Choices { accepts_loss: true, ..Choices::default() };
         let view = newest_view(&self.node, None).await?;
+        if let Some(why) = waits_for_broker(&self.node, lost, lost_copy(&self.node, lost)?).await? {
+            return Ok(Some(why));
+        }
         let census = match complete_census(&self.node, &view, None, lost).await {
             Ok(census) => census,
             Err(why) => return Ok(Some(why.message)),
