@@ -2,14 +2,14 @@
 
 use crate::common::status::last_words;
 use crate::common::{
-    Cluster, Testbed, binary, disk, done, eventually, fed, holdfast, sleep, stdout, text,
+    Cluster, Testbed, binary, disk, done, eventually, fed, holdfast, put_keys, sleep, stdout, text,
 };
 use crate::recovery::{copy_on, create_on, move_orders, next_step, records, restore, run};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn restore_all(trio: &mut Cluster, image: &Path) {
+pub(crate) fn restore_all(trio: &mut Cluster, image: &Path) {
     trio.stop_all();
     (0..3).for_each(|node| drop(done(&restore(trio, node, &[text(image)]))));
     trio.start_all();
@@ -353,4 +353,31 @@ fn a_logged_in_operator_is_told_how_to_ask_a_node_that_waits_for_a_restore() {
     sleep(Duration::from_secs(2));
     let why = last_words(&as_alice(&trio, &["health", "--timeout", "2"]), 3);
     assert!(why.contains("`holdfast health --data-dir DIR`"), "{why}");
+}
+
+#[test]
+fn the_plan_and_the_list_lead_from_a_placement_to_its_directory() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    // Below ten, decimal and hexadecimal numbers are the same.
+    put_keys(trio.port, 20, b"value");
+    let first = create_on(&trio, 0, "orders");
+    trio.must(&["export", text(&image)]);
+    move_orders(&trio, &first, 2);
+    let today = create_on(&trio, 1, "today");
+    let (moved, row) = copy_on(&trio, 2, "orders").expect("a copy");
+    let name = |path: &Path| text(path).rsplit('/').next().expect("a name").to_owned();
+
+    let list = done(&run(&trio, "partition list orders"));
+    let pattern = list.split_whitespace().last().expect("a row").trim_matches('*');
+    assert!(name(&moved).contains(pattern) && !name(&first).contains(pattern), "{list}");
+
+    restore_all(&mut trio, &image);
+    next_step(&trio, "repair");
+    let plan = stdout(&run(&trio, "partition repair --dry-run"));
+    let copy = format!("n3@{}", row["placed"]);
+    assert!(plan.lines().any(|it| it.starts_with(&copy) && it.ends_with(&name(&moved))), "{plan}");
+    assert!(plan.contains(&name(&today)), "{plan}");
 }

@@ -57,6 +57,20 @@ pub struct Stamp {
     pub incarnation: u64,
 }
 
+impl Stamp {
+    /// Returns the stamp that a stored one has in `cluster`, whose state epoch is `state_epoch`. A restore gives every
+    /// resource in its backup the id of the new cluster, and keeps the rest of the stamp.
+    ///
+    /// A resource that was not in the backup keeps its epoch too, so its stamp never equals that of a later one.
+    #[must_use]
+    pub fn restored_in(self, cluster: ClusterId, state_epoch: u64) -> Self {
+        if self.epoch != state_epoch && is_related(self.cluster, cluster) {
+            return Self { cluster, ..self };
+        }
+        self
+    }
+}
+
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} `{}` incarnation {}", self.kind.word(), self.name, self.incarnation)

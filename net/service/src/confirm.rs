@@ -4,11 +4,17 @@
 //! *Live* requires a response from a leader that a quorum has confirmed. *Gone* also requires the
 //! same tombstone in this node's own state. Every other result is *unknown*, with a reason. The
 //! broker must then keep the data and retry.
+//!
+//! A move of a live topic needs [more evidence](aborted) than its tombstone.
+
+mod aborted;
+mod request;
+
+pub use request::ConfirmBody;
 
 use super::{Context, Need, Service};
-use holdfast_consensus::ClusterId;
 use holdfast_consensus::message::{Confirmation, Outcome};
-use holdfast_fsm::{StateSummary, View};
+use holdfast_fsm::View;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
@@ -16,9 +22,8 @@ use holdfast_node::store::{self, reading, reading_file};
 use holdfast_partitions::Metadata;
 use holdfast_partitions::guard::inquiry::{Question, agrees};
 use holdfast_partitions::guard::{Claim, Keep, Verdict};
-use holdfast_partitions::stamp::{ResourceKind, Stamp};
+use holdfast_partitions::stamp::Stamp;
 use schemars::JsonSchema;
-use serde::Deserialize;
 use serde::Serialize;
 
 #[derive(Serialize, JsonSchema)]
@@ -41,17 +46,6 @@ pub struct Confirmed {
 enum Fate {
     Gone,
     Live,
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ConfirmBody {
-    kind: String,
-    name: String,
-    incarnation: u64,
-    /// The stamp's cluster id and state epoch in hexadecimal. They default to the current ones.
-    cluster: Option<String>,
-    epoch: Option<String>,
 }
 
 /// Returns the verdict `unknown` with its reason.
@@ -81,7 +75,10 @@ impl Service {
         let view = node.reader().ok_or_else(|| unknown(not_open()).not_committed())?;
         let held = reading(view, View::held).await?;
         let held = held.map_err(|e| unknown(e.to_string()).not_committed())?;
-        let claim = Claim::Gone(stamp(body, &held)?);
+        let subject = body.subject()?;
+        let deadline = cx.deadline(node);
+        let stamp = reading_file(view, move |view| subject.resolve(view)).await?;
+        let claim = Claim::Gone(stamp.map_err(|e| unknown(e.to_string()).not_committed())?);
         let question = Question {
             cluster: held.cluster,
             epoch: held.state_epoch,
@@ -92,7 +89,12 @@ impl Service {
         let bytes = question.encode().map_err(|keep| Error::invalid(keep.to_string()))?;
         let outcome = node.confirm(bytes, store::timeout(node, cx.timeout_ms())).await;
         let check = move |view: &View| (verify(view, &question, &outcome), question);
-        let (verified, question) = reading_file(view, check).await?;
+        let (mut verified, question) = reading_file(view, check).await?;
+        if matches!(verified, Ok((_, Verdict::Gone { .. }))) {
+            let stamp = question.claim.subject();
+            verified =
+                aborted::require_retired(&self.node, view, stamp, deadline).await.and(verified);
+        }
         node.metrics().count(
             "holdfast_confirmations_total",
             "verdict",
@@ -106,31 +108,6 @@ impl Service {
         let (confirmation, verdict) = verified?;
         Ok(render(node, question.claim.subject(), &confirmation, &verdict))
     }
-}
-
-/// Builds the stamp that the request refers to.
-fn stamp(body: ConfirmBody, held: &StateSummary) -> Result<Stamp, Error> {
-    let kind = [ResourceKind::Topic, ResourceKind::Attachment, ResourceKind::Move]
-        .into_iter()
-        .find(|kind| kind.word() == body.kind);
-    let kind = kind.ok_or_else(|| {
-        Error::invalid(format!("kind: {:?} is not topic, attachment or move", body.kind))
-    })?;
-    let bad =
-        |key: &str, text: &str| Error::invalid(format!("{key}: {text:?} is not a valid hex id"));
-    let cluster = match &body.cluster {
-        None => held.cluster,
-        Some(text) if text.starts_with('+') => return Err(bad("cluster", text)),
-        Some(text) => {
-            u128::from_str_radix(text, 16).map(ClusterId).map_err(|_| bad("cluster", text))?
-        }
-    };
-    let epoch = match &body.epoch {
-        None => held.state_epoch,
-        Some(text) if text.starts_with('+') => return Err(bad("epoch", text)),
-        Some(text) => u64::from_str_radix(text, 16).map_err(|_| bad("epoch", text))?,
-    };
-    Ok(Stamp { cluster, epoch, group: 0, kind, name: body.name, incarnation: body.incarnation })
 }
 
 /// The definite verdict, if there is one.

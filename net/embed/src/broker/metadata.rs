@@ -120,10 +120,8 @@ impl Metadata {
     /// The current id of a topic, unless this replica lacks that incarnation. A restore from a backup changes the ids, so
     /// pass each stored id through this.
     pub async fn resolve(&self, stored: &TopicId) -> Result<Option<TopicId>, Error> {
-        let (state, mut id) = (self.get(View::held).await?, stored.clone());
-        if id.0.epoch != state.state_epoch {
-            id.0.cluster = state.cluster;
-        }
+        let state = self.get(View::held).await?;
+        let id = TopicId(stored.0.clone().restored_in(state.cluster, state.state_epoch));
         Ok(self.topic(id.name()).await?.map(|it| it.id).filter(|it| *it == id))
     }
 
