@@ -147,11 +147,19 @@ pub(super) async fn partition(command: PartitionCommand) -> Result<(), Failure> 
 }
 
 const PARTITIONS: Layout = Layout {
-    heads: &["PARTITION", "OWNER", "MOVING TO", "PLACED"],
+    heads: &["PARTITION", "OWNER", "MOVING TO", "PLACED", "DIRECTORY"],
     cells: |row| {
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let name = format!("{}/{}", text(&row["topic"]), row["partition"]);
-        vec![name, text(&row["node"]), text(&row["moving"]["node"]), row["placed"].to_string()]
+        // A directory's name has the placement in hexadecimal, and no other placement has that number.
+        let pattern = row["placed"].as_u64().map(|placed| format!("*-m{placed:x}.*"));
+        vec![
+            name,
+            text(&row["node"]),
+            text(&row["moving"]["node"]),
+            row["placed"].to_string(),
+            pattern.unwrap_or_default(),
+        ]
     },
 };
 

@@ -132,9 +132,7 @@ fn check_choices(args: &RepairArgs, plan: &Value) -> Result<(), Failure> {
 
 /// True if the choice names a copy of a partition that is newer than the metadata.
 fn is_revived_on(plan: &Value, partition: &str, choice: &str) -> bool {
-    let is_named = |copy: &Value| {
-        copy["node"] == choice || format!("{}@{}", text(&copy["node"]), copy["placed"]) == choice
-    };
+    let is_named = |copy: &Value| copy["node"] == choice || copy_name(copy) == choice;
     rows(plan, "topics").any(|row| {
         row["holders"][partition] == choice || rows(&row["copies"], partition).any(is_named)
     })
@@ -173,14 +171,36 @@ fn render(plan: &Value) -> String {
         let action = "none: these copies belong to another topic of this name".to_owned();
         lines.push(vec![format!("{topic}/*"), "-".to_owned(), nodes, action]);
     }
+    let tables = Vec::from_iter([lines, directories(plan)].into_iter().filter_map(render_table));
+    if tables.is_empty() { "no partition needs a repair".to_owned() } else { tables.join("\n\n") }
+}
+
+/// Returns `None` if there is only the line of headings.
+fn render_table(mut lines: Vec<Vec<String>>) -> Option<String> {
     lines.iter_mut().flatten().for_each(|cell| *cell = shown(cell.as_bytes(), false));
-    if lines.len() == 1 { "no partition needs a repair".to_owned() } else { table(&lines) }
+    (lines.len() > 1).then(|| table(&lines))
+}
+
+/// The directory of each copy, whose name has the placement in hexadecimal. A node of 0.2.0 reports none.
+fn directories(plan: &Value) -> Vec<Vec<String>> {
+    let placed = rows(plan, "partitions").flat_map(|row| rows(row, "copies"));
+    let newer = rows(plan, "topics").filter_map(|row| row["copies"].as_object());
+    let newer = newer.flat_map(|all| all.values()).filter_map(Value::as_array).flatten();
+    let line = |copy: &Value| Some(vec![copy_name(copy), copy["directory"].as_str()?.to_owned()]);
+    let mut lines = vec![["COPY", "DIRECTORY"].map(str::to_owned).to_vec()];
+    lines.extend(placed.chain(newer).filter_map(line));
+    lines
+}
+
+/// For example `n2@57`.
+fn copy_name(copy: &Value) -> String {
+    format!("{}@{}", text(&copy["node"]), copy["placed"])
 }
 
 fn describe_copy(copy: &Value) -> String {
     let records = copy["records"].as_u64().map(|count| format!(", length {count}"));
     let state = text(&copy["state"]);
-    format!("{}@{} ({state}{})", text(&copy["node"]), copy["placed"], records.unwrap_or_default())
+    format!("{} ({state}{})", copy_name(copy), records.unwrap_or_default())
 }
 
 fn action(row: &Value) -> String {

@@ -1,10 +1,13 @@
 //! The requests and responses of a repair.
 
 use crate::next_step::Advice;
+use holdfast_consensus::ClusterId;
 use holdfast_controller::next_step::{NextStep, for_partitions};
 use holdfast_controller::repair::{
-    Choices, Finding, Newcomer, PartitionCopy, Plan, Source, Verdict,
+    Age, Choices, Finding, Newcomer, PartitionCopy, Plan, Source, Verdict,
 };
+use holdfast_partitions::plane::Place;
+use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId, move_name};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -51,6 +54,8 @@ struct FoundCopy {
     node: String,
     /// The number of its placement. A newer copy has a higher one.
     placed: u64,
+    /// The name of its directory in `data/topics` or `data/trash`.
+    directory: String,
     /// Null if the node cannot count them, because its broker runs in another process.
     records: Option<u64>,
     /// `opened` for clients, `moved` to another placement, `partial` if it is the target of an unfinished move, or
@@ -66,8 +71,32 @@ impl FoundCopy {
             Some(_) => "opened",
             None => "unknown",
         };
-        Self { node: copy.node.clone(), placed: copy.number(), records: copy.length, state }
+        Self {
+            node: copy.node.clone(),
+            placed: copy.number(),
+            directory: directory(copy).to_string(),
+            records: copy.length,
+            state,
+        }
     }
+}
+
+/// The name of a directory depends on neither its cluster nor its volume.
+fn directory(copy: &PartitionCopy) -> Place {
+    let stamp = |kind, name, Age { epoch, incarnation }| Stamp {
+        cluster: ClusterId::default(),
+        epoch,
+        group: 0,
+        kind,
+        name,
+        incarnation,
+    };
+    Place::of(&CopyStamp {
+        volume: VolumeId::default(),
+        topic: stamp(ResourceKind::Topic, copy.topic.clone(), copy.topic_age),
+        partition: copy.partition,
+        placed: stamp(ResourceKind::Move, move_name(&copy.topic, copy.partition), copy.placed),
+    })
 }
 
 #[derive(Serialize, JsonSchema)]
