@@ -118,6 +118,8 @@ fn has_other_reason(request: &Request, truth: &Truth, sent: Micros, error: &Erro
         _ if says("a copy of the store") => world.setup.disks.percent > 0,
         // The guard declines to decide.
         Some(reason) if error.code == "unknown" && reason != "no-answer" => true,
+        // Only its own node registers a broker that may have lost partitions.
+        _ if error.code == "wrong_node" => true,
         _ if says("certificate has") => matches!(request.caller, Caller::Certificate(_, false)),
         _ if says("rights changed") => log.access_states(request.applied).count() > 1,
         // A follower has relayed without the members' secret, which it had not applied yet.

@@ -32,6 +32,7 @@ const NODES: &[&str] = &["n1", "n2", "n4"];
 const RECORD: &str = "brokers/record/";
 const LEASE: &str = "brokers/lease/";
 const RENEWABLE: &str = "brokers/renewable/";
+const HOLD: &str = "brokers/hold/";
 
 /// A lease on which a broker relies: its node, its instance, its fence and its end.
 pub(crate) struct Grant(&'static str, String, u64, Micros);
@@ -255,6 +256,7 @@ impl Lease {
             RegisterBroker => "invalid_argument" if !is_valid,
             RegisterBroker => "not_found" if named(at, node).is_empty(),
             RegisterBroker => "lease_held" if is_leased && (!holds || was_foreign(at.request.floor)),
+            RegisterBroker => "lease_held" if at.version(HOLD, node).is_some(),
             RegisterBroker => "lease_lost" if has_ended,
             BrokerHeartbeat | ReleaseBroker => "lease_lost" if !holds,
             BrokerHeartbeat => "lease_lost" if was_foreign(at.request.applied.max(self.fence)),
