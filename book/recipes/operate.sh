@@ -65,7 +65,7 @@ apart() { # apart PARTITION: parent and child both have an owner, and the owners
   [ -n "$parent" ] && [ -n "$child" ] && [ "$parent" != "$child" ]
 }
 for partition in 0 1 2; do within 10 apart $partition; done
-holdfast cluster rules --rebalance-on-join off --separate-children off --check-owners off
+holdfast cluster rules --rebalance-on-join off --separate-children off
 
 section 'Join and replace nodes automatically'
 run_block

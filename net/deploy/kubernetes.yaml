@@ -10,7 +10,7 @@
 #   kubectl rollout status statefulset/holdfast
 #   kubectl delete configmap holdfast-bootstrap
 #   kubectl exec -it holdfast-0 -- holdfast user add alice --admin
-#   kubectl exec holdfast-0 -- holdfast cluster rules --join voter --replace-after 60 --check-owners on --rebalance-on-join on --ready-after-sweep on
+#   kubectl exec holdfast-0 -- holdfast cluster rules --join voter --replace-after 60 --rebalance-on-join on --ready-after-sweep on
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -23,7 +23,7 @@ fn new_voters_get_their_share_and_a_topic_created_with_its_link_avoids_its_paren
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::of_one(dir.path(), &[]);
     let port = cluster.port;
-    let rules = cluster.cluster(0, &["rules", "--rebalance-on-join", "on", "--check-owners", "on"]);
+    let rules = cluster.cluster(0, &["rules", "--rebalance-on-join", "on"]);
     assert!(rules["rebalance_on_join"] == true && rules["separate_children"] == false, "{rules}");
     run(&cluster, "topic create orders --partitions 6");
     assert_eq!(owners(port, "orders", 6), ["n1"; 6]);
@@ -56,8 +56,6 @@ fn a_topic_with_a_link_is_created_completely_or_not_at_all() {
         http_json(port, "POST", "/v1/topics", &["idempotency-key: a"], &body)
     };
 
-    let rules = http(port, "PUT", "/v1/kv/_holdfast%2Fmembers", br#"{"check_owners":true}"#);
-    assert_eq!(rules.0, 200, "{rules:?}");
     assert_eq!(http(port, "POST", "/v1/topics", br#"{"name":"orders","partitions":2}"#).0, 201);
     owners(port, "orders", 2);
     let link = json!({ "parent": "orders" });

@@ -2,8 +2,8 @@
 //!
 //! The duty is level-triggered: each pass reads the state and proposes what is missing. A pass by a
 //! deposed leader is harmless, because the store rejects an assignment if the partition has an owner
-//! or the topic is another incarnation. Under [`Rules::check_owners`] it also rejects an owner that is
-//! no longer a member.
+//! or the topic is another incarnation. It also rejects an owner that is no longer a member, unless an
+//! operator has turned [`Rules::check_owners`] off.
 //!
 //! The leader assigns each unowned partition to the eligible voter that has the fewest partitions.
 //! A voter is eligible if it has responded recently, is not being drained, and has no dead broker.

@@ -30,7 +30,7 @@ stopWaitSeconds: 40
 setup: true
 # The password is in the secret RELEASE-admin.
 admin: admin
-rules: --join voter --replace-after 60 --check-owners on --rebalance-on-join on --ready-after-sweep on
+rules: --join voter --replace-after 60 --rebalance-on-join on --ready-after-sweep on
 
 backup:
   # A cron schedule, such as "@hourly". The job logs in as chart-backup, with the password in the secret RELEASE-backup.

@@ -31,8 +31,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two polls of a node that is not ready.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// The cluster rules of a new cluster.
-const DEV_POLICY: &str =
-    r#"{"check_owners":true,"ready_after_sweep":true,"rebalance_on_join":true}"#;
+const DEV_POLICY: &str = r#"{"ready_after_sweep":true,"rebalance_on_join":true}"#;
 
 #[derive(Args, Clone)]
 pub(super) struct DevArgs {

@@ -39,7 +39,7 @@ pub(super) struct RulesArgs {
     /// Also compact the oldest revisions while the history is larger than this: 1MiB or more [initially 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = history_bytes)]
     keep_history_bytes: Option<u64>,
-    /// Reject the assignment of a partition if its owner was removed before it committed
+    /// Reject the assignment of a partition if its owner was removed before it committed [initially on]
     #[arg(long, value_enum)]
     check_owners: Option<Switch>,
     /// Keep the partitions of every child topic off the nodes of its parent in assignments, drains and rebalances

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const RULES: &[u8] = br#"{"check_owners":true,"ready_after_sweep":true,"rebalance_on_join":true}"#;
+const RULES: &[u8] = br#"{"ready_after_sweep":true,"rebalance_on_join":true}"#;
 /// Compaction removes only whole segments, so frequent snapshots need small ones.
 const SMALL_SEGMENT_BYTES: &str = "262144";
 

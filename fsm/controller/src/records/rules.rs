@@ -33,7 +33,7 @@ pub enum Joining {
 }
 
 /// The cluster rules. Rules added by a later build are ignored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rules {
     /// Whether empty nodes join automatically.
@@ -46,7 +46,7 @@ pub struct Rules {
     pub prefer_leaders: Vec<String>,
     /// The minimum time for which a tombstone is kept.
     pub keep_tombstones_ms: Kept,
-    /// Whether the store rejects an assignment to a removed member.
+    /// Whether the store rejects an assignment to a removed member. It is on by default.
     pub check_owners: bool,
     /// Whether every child topic avoids the nodes of its parent. A topic that was created together
     /// with its link does so in any case.
@@ -61,6 +61,24 @@ pub struct Rules {
     /// The maximum size of the revision history. `None` is [`HISTORY_BYTES`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_history_bytes: Option<u64>,
+}
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self {
+            join: Joining::default(),
+            replace_after_s: None,
+            lease_reads_ms: None,
+            prefer_leaders: Vec::new(),
+            keep_tombstones_ms: Kept::default(),
+            check_owners: true,
+            separate_children: false,
+            rebalance_on_join: false,
+            ready_after_sweep: false,
+            keep_history_ms: None,
+            keep_history_bytes: None,
+        }
+    }
 }
 
 /// A retention time in milliseconds. `None` means forever.

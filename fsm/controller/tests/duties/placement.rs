@@ -47,8 +47,6 @@ fn draining_nodes_and_nodes_with_dead_brokers_get_no_partitions() {
     assert_eq!(spread_after(|host| host.put(record_key("n3"), r#"{"member":9}"#), 1), [2, 2, 2]);
 }
 
-const CHECK_OWNERS: &str = r#"{"check_owners":true}"#;
-
 /// Removes n3 between a pass and the commit of its proposals, and returns the final spread.
 fn spread_after_a_stale_pass(prepare: impl FnOnce(&mut Host)) -> [usize; 3] {
     let (mut host, mut placement) = (Host::new(), Placement::default());
@@ -66,9 +64,11 @@ fn spread_after_a_stale_pass(prepare: impl FnOnce(&mut Host)) -> [usize; 3] {
 }
 
 #[test]
-fn a_removed_member_gets_no_partitions_from_a_stale_pass_if_the_rule_is_on() {
-    assert_eq!(spread_after_a_stale_pass(|host| host.put(Rules::KEY, CHECK_OWNERS)), [3, 3, 0]);
-    assert_eq!(spread_after_a_stale_pass(|_| ()), [2, 2, 2]);
+fn a_removed_member_gets_no_partitions_from_a_stale_pass_unless_the_rule_is_off() {
+    let under = |rules: &'static str| spread_after_a_stale_pass(|host| host.put(Rules::KEY, rules));
+    assert_eq!(spread_after_a_stale_pass(|_| ()), [3, 3, 0]);
+    assert_eq!(under(r#"{"join":"voter"}"#), [3, 3, 0]);
+    assert_eq!(under(r#"{"check_owners":false}"#), [2, 2, 2]);
 }
 
 #[test]

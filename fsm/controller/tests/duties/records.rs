@@ -23,14 +23,14 @@ fn rules_keep_their_bytes() {
     };
     assert_golden(
         &rules,
-        r#"{"join":"voter","replace_after_s":600,"lease_reads_ms":200,"prefer_leaders":["n2"],"keep_tombstones_ms":null,"check_owners":false,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
+        r#"{"join":"voter","replace_after_s":600,"lease_reads_ms":200,"prefer_leaders":["n2"],"keep_tombstones_ms":null,"check_owners":true,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
     );
     // The command line stores only the rules that were set, sorted by name.
     let stored = br#"{"join":"voter","keep_tombstones_ms":null,"lease_reads_ms":200,"prefer_leaders":["n2"],"replace_after_s":600}"#;
     assert_eq!(Rules::parse(stored), rules);
     assert_golden(
         &Rules::parse(b"{}"),
-        r#"{"join":"ask","replace_after_s":null,"lease_reads_ms":null,"prefer_leaders":[],"keep_tombstones_ms":604800000,"check_owners":false,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
+        r#"{"join":"ask","replace_after_s":null,"lease_reads_ms":null,"prefer_leaders":[],"keep_tombstones_ms":604800000,"check_owners":true,"separate_children":false,"rebalance_on_join":false,"ready_after_sweep":false}"#,
     );
 }
 
