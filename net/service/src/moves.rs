@@ -139,7 +139,9 @@ impl Service {
         if changed {
             let is_running = row.target.as_ref().is_some_and(|it| it.stamp.incarnation == of);
             let mut cx = cx.clone();
-            if is_running && forced {
+            if forced {
+                // A move that starts meanwhile must not be forced without a revocation.
+                is_running.ok_or_else(moved_concurrently)?;
                 let copy = old_copy(&self.node, &row).await;
                 let deadline = revoke_lease(&self.node, &row.owner.node, copy, cx.timeout_ms());
                 cx = cx.with_timeout(deadline.await?.left_ms());
@@ -330,6 +332,10 @@ async fn moved(service: &Service, cx: &Context, command: &Command) -> Result<u64
     move_number(service.execute(cx, command).await?.1)
 }
 
+fn moved_concurrently() -> Error {
+    Error::conflict("the partition was moved concurrently; check its owner and try again")
+}
+
 pub(super) fn move_number(answer: Answer) -> Result<u64, Error> {
     match answer {
         Answer::MoveStarted { incarnation }
@@ -341,9 +347,7 @@ pub(super) fn move_number(answer: Answer) -> Result<u64, Error> {
         Answer::WrongPlacement { .. }
         | Answer::MoveUnderWay { .. }
         | Answer::NoMove { .. }
-        | Answer::AlreadyOwner => Err(Error::conflict(
-            "the partition was moved concurrently; check its owner and try again",
-        )),
+        | Answer::AlreadyOwner => Err(moved_concurrently()),
         other => Err(Error::unexpected(&other)),
     }
 }
