@@ -50,6 +50,7 @@ mod members;
 mod monitoring;
 mod old_copies;
 mod openapi;
+mod partition_changes;
 mod placement;
 mod plane;
 mod platform;

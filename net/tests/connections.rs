@@ -26,7 +26,11 @@ fn waiting_calls_of_every_kind_share_one_part_of_the_budget() {
         let _observer = Grpc::connect(port).await.open("Election/Observe", pb("e").framed()).await;
         let mut native: Vec<_> = (0..4).map(|_| Sse::watch(port, "", &[])).collect();
 
-        for path in ["/v1/watch", "/v1/streams/s/events?wait_ms=50000"] {
+        for path in [
+            "/v1/watch",
+            "/v1/streams/s/events?wait_ms=50000",
+            "/v1/partitions?here=true&wait_ms=50000",
+        ] {
             // A closed connection may keep its place for a moment.
             let status =
                 || Some(Sse::get(port, path, &[]).status()).filter(|status| *status != 503);

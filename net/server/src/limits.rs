@@ -62,7 +62,7 @@ impl Class {
         match path {
             "/livez" | "/readyz" | "/metrics" | "/v1/status" => Self::Probe,
             "/v1/watch" => Self::Wait,
-            _ if is_in("/v1/streams/", "/events")
+            _ if (path == "/v1/partitions" || is_in("/v1/streams/", "/events"))
                 && parameter("wait_ms=").is_some_and(|ms| ms != "0") =>
             {
                 Self::Wait

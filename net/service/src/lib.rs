@@ -34,6 +34,7 @@ pub mod moves;
 pub mod mvcc;
 pub mod next_step;
 pub mod nodes;
+mod partition_changes;
 pub mod partitions;
 pub mod pipeline;
 pub mod preconditions;

@@ -1,5 +1,6 @@
 //! Lists partitions with their owners.
 
+use super::preconditions::digest;
 use super::read::{PAGE, view_for};
 use super::{Consistency, Read, page_size};
 use super::{Context, Need, Service};
@@ -36,9 +37,12 @@ pub struct Partitions {
     applied: u64,
     /// The name of the responding node.
     told_by: String,
+    /// Present only with `here=true`. It changes when the rows do, except for `here.empty`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tag: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Clone, Serialize, JsonSchema)]
 pub struct Partition {
     topic: String,
     /// The incarnation of the topic.
@@ -62,7 +66,7 @@ pub struct Partition {
     missing: Option<bool>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Clone, Serialize, JsonSchema)]
 pub(crate) struct Moving {
     /// The number of the move.
     #[serde(rename = "move")]
@@ -71,7 +75,7 @@ pub(crate) struct Moving {
     volume: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Clone, Serialize, JsonSchema)]
 pub(crate) struct Here {
     /// False while the partition is moving to this node.
     owns: bool,
@@ -116,6 +120,31 @@ impl ListPartitions {
         }
         Ok(found)
     }
+}
+
+impl Partitions {
+    /// Makes the tag also cover the earlier pages of a listing. `previous` is the tag of the page before this one.
+    pub fn extend_tag(&mut self, previous: Option<&str>) {
+        if let Some((previous, tag)) = previous.zip(self.tag.as_mut()) {
+            *tag = digest([previous, tag].concat().as_bytes());
+        }
+    }
+
+    /// The position of the next page, if there is one.
+    pub(super) fn continues_after(&self) -> Option<(String, u32)> {
+        let last = self.next.as_ref().and(self.partitions.last())?;
+        Some((last.topic.clone(), last.partition))
+    }
+}
+
+/// Hashes the rows. It leaves out `empty`, which the broker changes without the node's knowledge.
+fn tag_of(rows: &[Partition]) -> Result<String, Error> {
+    let mut rows = rows.to_vec();
+    for here in rows.iter_mut().filter_map(|row| row.here.as_mut()?.as_mut()) {
+        here.empty = false;
+    }
+    let json = serde_json::to_vec(&rows).map_err(|why| Error::internal(why.to_string()))?;
+    Ok(digest(&json))
 }
 
 impl Partition {
@@ -186,8 +215,10 @@ impl Service {
                 let here = list.here.then(|| Here::of(row, &node, at).filter(|_| !is_lost));
                 Partition { here, missing: is_lost.then_some(true), ..Partition::of(row) }
             };
+            let partitions = Vec::from_iter(rows.iter().map(shown));
             Ok(Partitions {
-                partitions: rows.iter().map(shown).collect(),
+                tag: list.here.then(|| tag_of(&partitions)).transpose()?,
+                partitions,
                 next,
                 applied: at.applied,
                 told_by: me.node.clone(),

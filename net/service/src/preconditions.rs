@@ -13,7 +13,12 @@ const TAG_BYTES: usize = 16;
 
 /// The entity tag of a value, with its quotes.
 pub fn tag(value: &[u8]) -> String {
-    ["\"", &hex(&Sha256::digest(value)[..TAG_BYTES]), "\""].concat()
+    ["\"", &digest(value), "\""].concat()
+}
+
+/// The text of a tag, without quotes.
+pub(crate) fn digest(value: &[u8]) -> String {
+    hex(&Sha256::digest(value)[..TAG_BYTES])
 }
 
 /// The entity tags that one condition lists.

@@ -64,6 +64,9 @@ pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// How long a node may take to confirm with a quorum that it is up to date. This outlasts an election.
 pub(super) const CONFIRM_WITHIN_MS: u64 = 3000;
 
+/// The longest time for which a read waits for a change.
+pub(super) const WAIT_MAX_MS: u64 = 60_000;
+
 /// A confirmation is reused for this long.
 const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 

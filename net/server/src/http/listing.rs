@@ -27,6 +27,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 pub(super) struct Cursor {
     pub(super) next: String,
     pub(super) next_hex: Option<String>,
+    /// The tag of the rows so far, if the listing has one.
+    pub(super) tag: Option<String>,
 }
 
 /// A page, taken apart.
@@ -35,6 +37,8 @@ struct Page {
     head: Map<String, Value>,
     rows: Vec<Value>,
     cursor: Option<Cursor>,
+    /// It covers the rows up to the end of this page, so only that of the last page is sent.
+    tag: Option<String>,
 }
 
 impl Page {
@@ -44,8 +48,9 @@ impl Page {
         let Some(Value::Array(rows)) = head.remove(rows_field) else { return Err(invalid()) };
         let mut take = |field| Some(head.remove(field)?.as_str()?.to_owned());
         let next_hex = take("next_hex");
-        let cursor = take("next").map(|next| Cursor { next, next_hex });
-        Ok(Self { head, rows, cursor })
+        let tag = take("tag");
+        let cursor = take("next").map(|next| Cursor { next, next_hex, tag: tag.clone() });
+        Ok(Self { head, rows, cursor, tag })
     }
 }
 
@@ -101,7 +106,7 @@ async fn feed<P: Serialize, F: Future<Output = Result<Read<P>, Error>>>(
     permit: &ListingPermit,
     sender: mpsc::Sender<Chunk>,
 ) -> Result<(), Error> {
-    let Page { head, mut rows, mut cursor } = first;
+    let Page { head, mut rows, mut cursor, mut tag } = first;
     let fields = head.into_iter().map(|(name, value)| format!("{}:{value},", Value::from(name)));
     let mut text = format!("{{{}\"next\":null,\"{rows_field}\":[", String::from_iter(fields));
     let mut separator = "";
@@ -112,13 +117,14 @@ async fn feed<P: Serialize, F: Future<Output = Result<Read<P>, Error>>>(
             text.push_str(&row.to_string());
         }
         let Some(after) = cursor else {
-            slot.send(Chunk { text: text + "]}", is_last: true });
+            let tag = tag.map(|tag| format!(",\"tag\":{}", Value::from(tag))).unwrap_or_default();
+            slot.send(Chunk { text: format!("{text}]{tag}}}"), is_last: true });
             return Ok(());
         };
         slot.send(Chunk { text: std::mem::take(&mut text), is_last: false });
         let Some(free) = reserve(&sender, permit).await? else { return Ok(()) };
         slot = free;
-        Page { rows, cursor, .. } = Page::of(&read_after(after).await?.value, rows_field)?;
+        Page { rows, cursor, tag, .. } = Page::of(&read_after(after).await?.value, rows_field)?;
     }
 }
 

@@ -30,6 +30,10 @@ pub(super) struct ListQuery {
     /// Only partitions of the responding node, with their directories.
     #[serde(default)]
     here: bool,
+    /// The `tag` of an earlier response to the same query. It needs `here=true`.
+    tag: Option<String>,
+    /// If the listing still has that tag, wait this many milliseconds for a change, up to 60,000. It needs `here=true`.
+    wait_ms: Option<u64>,
     after: Option<String>,
     limit: Option<usize>,
     level: Option<Level>,
@@ -95,22 +99,31 @@ pub(super) async fn list(
     Authenticated(cx): Authenticated,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Query(ListQuery { topic, node, moving, here, after, limit, level, max_age_ms, timeout_ms }) =
-        query?;
-    let after = after.as_deref().map(partition).transpose()?;
-    let consistency = consistency(level, max_age_ms);
+    let Query(query) = query?;
+    let ListQuery { topic, node, moving, here, tag, wait_ms, limit, .. } = query;
+    if !here && (tag.is_some() || wait_ms.is_some()) {
+        return Err(ApiError::invalid("`tag` and `wait_ms` need `here=true`"));
+    }
+    let after = query.after.as_deref().map(partition).transpose()?;
+    let consistency = consistency(query.level, query.max_age_ms);
     let list = ListPartitions { topic, node, moving, here, after, limit };
+    let mut cx = cx.with_timeout(query.timeout_ms);
+    if let Some((tag, wait_ms)) = tag.zip(wait_ms) {
+        service.wait_for_partitions(&mut cx, &list, consistency, &tag, wait_ms).await?;
+    }
     let read_page = move |cx: Context, cursor: Option<Cursor>| {
         let service = service.clone();
         let mut list = list.clone();
         async move {
-            if let Some(cursor) = cursor {
+            if let Some(cursor) = &cursor {
                 list.after = Some(partition(&cursor.next)?);
             }
-            service.partitions(&cx, list, consistency).await
+            let mut page = service.partitions(&cx, list, consistency).await?;
+            page.value.extend_tag(cursor.and_then(|cursor| cursor.tag).as_deref());
+            Ok(page)
         }
     };
-    listing::respond(cx.with_timeout(timeout_ms), "partitions", limit, read_page).await
+    listing::respond(cx, "partitions", limit, read_page).await
 }
 
 pub(super) async fn change(

@@ -4,7 +4,7 @@ use super::calls::require_agreement;
 use super::calls::{GroupRequest, broken, done, not_found};
 use super::{StreamRef, Target, Written, history};
 use crate::leader::Progress;
-use crate::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY};
+use crate::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY, WAIT_MAX_MS};
 use crate::{Consistency, Context, Service};
 use bytes::Bytes;
 use holdfast_consensus::Index;
@@ -25,7 +25,6 @@ use std::time::{Duration, Instant};
 
 /// The default and the maximum number of events in a page.
 const PAGE: (usize, usize) = (100, 1000);
-const WAIT_MAX_MS: u64 = 60_000;
 /// A page ends before its values take more bytes than this in JSON.
 const PAGE_BYTES: usize = 4 << 20;
 

@@ -215,6 +215,10 @@ impl Query {
                 let rows = rows.iter().filter_map(|it| self.partition(request, it, read));
                 let mut page = page("partitions", rows.collect(), self.limit, may);
                 page["told_by"] = json(&request.world.machines[request.machine].name);
+                // The tag is opaque, and only a listing with `here` has one.
+                if read["volume"].is_string() {
+                    page["tag"] = json!(read["value"]["tag"].as_str().unwrap_or_default());
+                }
                 page
             }
             _ => {
