@@ -4,7 +4,6 @@
 mod backup;
 mod bad_input;
 mod binary;
-mod broker;
 mod cert;
 mod certificates;
 mod changes;
