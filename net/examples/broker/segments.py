@@ -48,10 +48,6 @@ class Log:
             index += POSITION.pack(position)
             position += len(record) + 1
             self.end += 1
-        if position == 0:
-            # The target of a move would have no file of this name.
-            segment.unlink()
-            return
         os.truncate(segment, position)
         sync(segment)
         segment.with_suffix(".index").write_bytes(index)
