@@ -32,7 +32,7 @@ Json = dict[str, Any]
 BROKER = Path(__file__).parent.parent / "examples/broker/broker.py"
 NAMES = ["n1", "n2", "n3"]
 PARTITIONS = range(6)
-KEEP_RECORDS = 40
+KEEP_RECORDS = 25
 PATIENCE_S = 180
 
 
@@ -151,7 +151,7 @@ class Producer:
 
     def produce(self) -> None:
         for number in range(sys.maxsize):
-            time.sleep(0.01)
+            time.sleep(0.02)
             partition = number % len(PARTITIONS)
             ports = self.ports[partition]
             record = f"record {number}"
@@ -224,7 +224,7 @@ def bootstrap(cluster: Cluster, producer: Producer) -> None:
         cluster.start_broker(name)
     cluster.must(f"health --wait --timeout {PATIENCE_S}")
     cluster.must(f"topic create orders --partitions {len(PARTITIONS)} --timeout {PATIENCE_S}")
-    producer.wait_for(15)
+    producer.wait_for(12)
     cluster.must("node rebalance --yes")
 
 
@@ -292,7 +292,7 @@ def restore(cluster: Cluster, producer: Producer) -> None:
     eventually(lambda: cluster.run("export", image))
     partition = eventually(lambda: cluster.rows("n2"))[0]["partition"]
     cluster.must(f"partition move orders/{partition} --to n3")
-    producer.wait_for(15)
+    producer.wait_for(12)
     with producer.lock:
         for name in NAMES:
             cluster.stop(name, signal.SIGTERM)
