@@ -278,9 +278,14 @@ def attempt(work: Callable[..., None], *arguments: object) -> bool:
 
 
 def repeat(work: Callable[[], None]) -> None:
-    while True:
-        if not attempt(work):
-            time.sleep(RETRY_S)
+    try:
+        while True:
+            if not attempt(work):
+                time.sleep(RETRY_S)
+    except Exception:
+        # The other threads must not keep serving from an outdated list.
+        logger.exception("stopping")
+        os._exit(1)
 
 
 def main() -> None:

@@ -5,6 +5,7 @@ each record. Segment boundaries depend only on offsets, so two copies of the sam
 """
 
 import os
+import re
 import struct
 from pathlib import Path
 
@@ -26,9 +27,8 @@ class Log:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.declaration = directory / "holdfast-ignore"
-        self.start = 0
-        if self.declaration.exists():
-            self.start = int(self.declaration.read_text().split()[-1].removesuffix(".log"))
+        declared = self.declaration.read_text() if self.declaration.exists() else ""
+        self.start = max(map(int, re.findall(r"^before (\d+)\.log$", declared, re.MULTILINE)), default=0)
         self.end = self.start
         self._remove_before(self.start)
         for segment in sorted(directory.glob("*.log")):
