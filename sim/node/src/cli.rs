@@ -9,7 +9,7 @@ use crate::frequency::Frequency;
 use holdfast_sim::campaign::driver::{nondeterminism, parse_seeds, run_seeds};
 use holdfast_sim::input::Input;
 use holdfast_sim::tape::Tape;
-use holdfast_sim_node::{Run, Source, log_prefix, plan_of, run, shrink};
+use holdfast_sim_node::{Run, Source, log_prefix, mistakes_of, plan_of, run, shrink};
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,6 +25,9 @@ pub(crate) struct Campaign {
     /// Run only those of the seeds that have this plan, such as `embedded`.
     #[arg(long)]
     plan: Option<String>,
+    /// Run only those of the seeds whose brokers make these mistakes: `none`, `all`, or one such as `writes-late`.
+    #[arg(long, value_delimiter = ',')]
+    mistakes: Vec<String>,
     /// The number of threads. It does not affect the results.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
@@ -73,6 +76,12 @@ impl Campaign {
         let seeds = self.seeds.clone().filter(has_plan);
         if let Some(plan) = self.plan.as_ref().filter(|_| seeds.clone().next().is_none()) {
             return Err(format!("none of these seeds has the plan `{plan}`"));
+        }
+        let seeds = seeds.filter(|seed| {
+            self.mistakes.is_empty() || self.mistakes.iter().any(|it| it == mistakes_of(*seed))
+        });
+        if !self.mistakes.is_empty() && seeds.clone().next().is_none() {
+            return Err(format!("none of these seeds has the mistakes {:?}", self.mistakes));
         }
         run_seeds(seeds, self.jobs.into(), run_seed, collect).map_err(|e| e.to_string())?;
         let (count, rare) = (frequency.seeds, frequency.rare());

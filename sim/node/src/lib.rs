@@ -53,5 +53,5 @@ pub use clients::generated_methods;
 pub use embedded::embedded_methods;
 pub use marks::MARKS;
 pub use plan::plan_of;
-pub use run::{Run, Source, log_prefix, run};
+pub use run::{Run, Source, log_prefix, mistakes_of, run};
 pub use shrink::shrink;

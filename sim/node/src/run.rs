@@ -45,6 +45,12 @@ pub struct Run {
     pub tape: Tape,
 }
 
+/// The mistakes that the brokers of this seed make: `none`, `all`, or the name of one.
+#[must_use]
+pub fn mistakes_of(seed: u64) -> &'static str {
+    Setup::draw(&mut Choices::new(seed), seed).mistakes.0
+}
+
 /// Simulates one cluster on this thread.
 #[must_use]
 pub fn run(source: &Source) -> Run {
@@ -101,6 +107,7 @@ async fn script(world: Rc<World>) {
     tracing::info!("the workload has ended");
     finish::run(world).await;
     drills::when_idle(world).await;
+    drills::with_mistakes(world).await;
     space::is_returned(world).await;
 }
 

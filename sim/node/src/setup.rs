@@ -1,5 +1,6 @@
 //! The parameters of a run, which vary by seed.
 
+use crate::clients::broker::mistakes;
 use crate::focus::{self, Feature};
 use crate::plan::{Plan, Stage};
 use crate::storage::disks::{Contents, Disks};
@@ -51,6 +52,9 @@ pub(crate) struct Setup {
     pub(crate) prepared_by: Micros,
     /// The preparation gives the brokers a topic, and moves partitions of it to other nodes.
     pub(crate) has_moves: bool,
+    /// The brokers delete their old segments.
+    pub(crate) has_retention: bool,
+    pub(crate) mistakes: mistakes::Allowed,
     /// After the backup, the operator declares the owner of a topic lost, although its disk survives.
     pub(crate) loses_an_owner: bool,
     pub(crate) network_latency: Micros,
@@ -110,6 +114,7 @@ impl Setup {
         let plan = Plan::draw(choices, turn);
         let nodes = nodes(choices, plan);
         let disks = Disks::draw(choices, plan, nodes);
+        let mistakes = mistakes::Allowed::draw(choices, plan, disks);
         let loses_an_owner = plan.is("import") && choices.chance("lost-owner", 100);
         let (stretch, duration) = length(choices, plan, disks, loses_an_owner);
         let filling = FILLING * disks.percent / 100;
@@ -132,7 +137,9 @@ impl Setup {
                 if filling > 0 || plan.stage == Stage::Disaster { 1000 } else { 850 },
             ),
             prepared_by: (duration / 3).max(PREPARATION) + filling,
-            has_moves: choices.chance("moves", 500),
+            has_moves: choices.chance("moves", if mistakes.any() { 1000 } else { 500 }),
+            has_retention: choices.chance("retention", 250),
+            mistakes,
             loses_an_owner,
             network_latency: choices.choose(
                 "network-micros",

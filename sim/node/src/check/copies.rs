@@ -1,8 +1,9 @@
-//! Specifies when data in a partition's directory may be destroyed, and audits the directories.
+//! Audits the directories of partitions: their tombstones, their time in the trash, and that old copies go in the end.
 
+use super::acknowledged::{are_at_owner, ids, partition_of_row, served};
 use super::ensure;
 use super::finish::members;
-use crate::clients::broker::{RECORDS, directory, length, machine_of, number};
+use crate::clients::broker::{copy_in, directory, machine_of};
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -32,19 +33,13 @@ pub(crate) fn live(model: &Model) -> Vec<Stamp> {
     all
 }
 
-/// True if a state justifies a claim about this cluster.
+/// True if a state justifies a claim about this cluster. No state does for a copy of a live topic.
 pub(crate) fn holds(model: &Model, claim: &Claim) -> bool {
     let is_gone = |stamp| model.deleted_at(&resource(stamp)).is_some();
     match claim {
         Claim::Gone(stamp) => is_gone(stamp),
-        Claim::CopyGone(copy) => is_gone(&copy.topic) || is_gone(&copy.placed),
-        Claim::MovedAway { copy, length } => model.assignments().iter().any(|row| {
-            (resource(&row.topic), row.partition) == (resource(&copy.topic), copy.partition)
-                && row.stamp.incarnation > copy.placed.incarnation
-                && row.owner.volume != copy.volume
-                && row.length >= *length
-                && row.forced_at <= Some(copy.placed.incarnation)
-        }),
+        Claim::CopyGone(copy) => is_gone(&copy.topic),
+        Claim::MovedAway { .. } => false,
         Claim::Current { attachment, file } => {
             let is_older =
                 |it: &Stamp| it.name == attachment.name && it.incarnation <= attachment.incarnation;
@@ -54,12 +49,25 @@ pub(crate) fn holds(model: &Model, claim: &Claim) -> bool {
     }
 }
 
-/// True if a forced move has given up the records that would make this copy redundant.
-pub(crate) fn was_abandoned(model: &Model, copy: &CopyStamp) -> bool {
-    model.assignments().iter().any(|row| {
-        (row.topic.incarnation, row.partition) == (copy.topic.incarnation, copy.partition)
-            && row.forced_at > Some(copy.placed.incarnation)
-    })
+/// True if the copy is its partition's owner, or the target of its move.
+fn is_in_use(model: &Model, copy: &CopyStamp) -> bool {
+    live(model).iter().any(|it| resource(it) == resource(&copy.placed))
+}
+
+/// True if a copy in this area must go: its topic is deleted, or its move has ended and no mistake or lost owner explains
+/// why it should stay.
+fn must_go(world: &World, machine: &Machine, area: &str, copy: &CopyStamp) -> bool {
+    let log = &world.ledger.borrow().metadata;
+    let partition = (copy.topic.incarnation, copy.partition);
+    let rows = log.latest().assignments();
+    let Some(row) = rows.iter().find(|row| partition_of_row(row) == partition) else {
+        return holds(log.latest(), &Claim::CopyGone(copy.clone()));
+    };
+    let records = world.records.borrow();
+    let stored = ids(copy_in(machine, area, &Place::of(copy).to_string()));
+    let has_lost_records =
+        records.has_lost_an_owner(partition) && !stored.is_subset(&served(world, row));
+    !is_in_use(log.latest(), copy) && !records.has_mistake(partition) && !has_lost_records
 }
 
 /// The part of a directory's name that all copies of its partition share.
@@ -77,7 +85,7 @@ pub(crate) async fn audit(world: Rc<World>) {
     let (mut trash, mut last_copies, mut previous) = (BTreeMap::new(), BTreeMap::new(), 0);
     while !world.ledger.borrow().is_closed {
         let rows = world.ledger.borrow().metadata.latest().assignments();
-        world.check("no-data-loss", rows.iter().try_for_each(|row| has_records(&world, row)));
+        world.check("no-data-loss", rows.iter().try_for_each(|row| are_at_owner(&world, row)));
         world.check("no-data-loss", keeps_last_copies(&world, &rows, &mut last_copies));
         for machine in members(&world) {
             let seen = trash.entry((machine.number, machine.generation.get())).or_default();
@@ -91,18 +99,6 @@ pub(crate) async fn audit(world: Rc<World>) {
     }
 }
 
-fn has_records(world: &World, row: &Assignment) -> Result<(), String> {
-    let partition = (row.topic.incarnation, row.partition);
-    // The operator has destroyed the volume.
-    if machine_of(world, &row.owner).is_none() {
-        world.records.borrow_mut().remove(&partition);
-    }
-    let acknowledged = world.records.borrow().get(&partition).copied();
-    let found = directory(world, row, &row.owner).and_then(|directory| number(&directory, RECORDS));
-    ensure!(found >= acknowledged, "{found:?} of {acknowledged:?} records are left of {row:?}");
-    Ok(())
-}
-
 /// A move's target has the last copy once the owner's volume is destroyed. Until the topic is deleted or the target takes
 /// over, that directory never goes to the trash. `known` maps such directories to their topics.
 fn keeps_last_copies(
@@ -114,7 +110,7 @@ fn keeps_last_copies(
         let name = |owner| wanted(row, owner).map(|it| Place::of(&it).to_string());
         name(&row.owner).for_each(|it| drop(known.remove(&it)));
         if let Some(to) = row.target.as_ref().filter(|_| machine_of(world, &row.owner).is_none())
-            && directory(world, row, &to.owner).and_then(|it| number(&it, RECORDS)) > Some(0)
+            && !ids(directory(world, row, &to.owner)).is_empty()
         {
             known.extend(name(&to.owner).map(|it| (it, row.topic.clone())));
         }
@@ -137,7 +133,7 @@ fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
     Ok(())
 }
 
-/// Records enter the trash only with a true claim, and everything stays for a day unless it is restored.
+/// No copy that is in use enters the trash, and everything stays for a day unless it is restored.
 /// New entries have appeared since the `previous` audit.
 fn keeps_trash(
     world: &World,
@@ -161,11 +157,8 @@ fn keeps_trash(
         if !seen.contains_key(&entry.name)
             && let (Some(Ok(copy)), Ok(_)) = (entry.copy, entry.reason)
         {
-            let length = length(machine, &format!("data/trash/{}", entry.name)).unwrap_or(u64::MAX);
-            let claims = [Claim::CopyGone(copy.clone()), Claim::MovedAway { copy, length }];
-            let is_true = |at| claims.iter().any(|claim| holds(log.model(at), claim));
             let is_excused = machine.is_excused(world.now());
-            ensure!(is_excused || (1..=log.end()).rev().any(is_true), "has trashed {}", entry.name);
+            ensure!(is_excused || !is_in_use(log.latest(), &copy), "has trashed {}", entry.name);
         }
         seen.entry(entry.name).or_insert(previous);
     }
@@ -196,10 +189,12 @@ pub(crate) fn is_swept(world: &World, machine: &Machine) -> Result<(), String> {
         (log.latest(), log.model(log.end_at(world.now().saturating_sub(KEPT_FOR))));
     for entry in partitions.plane().trashed().map_err(|e| e.to_string())? {
         let Ok(claim) = entry.reason.map(|it| it.claim) else { continue };
-        let is_due =
-            |model| holds(model, &claim) && claim.copy().is_none_or(|it| !was_abandoned(model, it));
-        let is_old = machine.old_trash.borrow().contains(&entry.name) && is_due(yesterday);
-        ensure!(!is_old || !is_due(model), "{} keeps {}", machine.name, entry.name);
+        let is_due = match claim.copy() {
+            Some(copy) => must_go(world, machine, "trash", copy),
+            None => holds(model, &claim) && holds(yesterday, &claim),
+        };
+        let is_old = machine.old_trash.borrow().contains(&entry.name);
+        ensure!(!is_old || !is_due, "{} keeps {} in the trash", machine.name, entry.name);
     }
     for found in partitions.plane().list().map_err(|e| e.to_string())? {
         let copy = found.stamp.map_err(|e| e.to_string())?;
@@ -208,13 +203,8 @@ pub(crate) fn is_swept(world: &World, machine: &Machine) -> Result<(), String> {
             let is_known = holds(model, &current) || holds(model, &Claim::Gone(cursor.attachment));
             ensure!(is_known, "{} lacks the tombstone for {current:?}", machine.name);
         }
-        if was_abandoned(model, &copy) {
-            continue;
-        }
-        let length = length(machine, &Place::of(&copy).dir()).unwrap_or(u64::MAX);
-        for claim in [Claim::CopyGone(copy.clone()), Claim::MovedAway { copy, length }] {
-            ensure!(!holds(model, &claim), "{} keeps a copy despite {claim:?}", machine.name);
-        }
+        let is_due = must_go(world, machine, "topics", &copy);
+        ensure!(!is_due, "{} keeps the old copy {}", machine.name, found.place);
     }
     Ok(())
 }

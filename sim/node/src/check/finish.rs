@@ -1,5 +1,6 @@
 //! The checks after the faults have ended: the cluster must recover, and its duties must complete.
 
+use super::acknowledged::are_served_or_reported;
 use super::ensure;
 use super::placement::has_met_goals;
 use super::quorum::truth;
@@ -24,6 +25,9 @@ use std::time::Duration;
 
 /// How long the cluster may take to recover, and each duty to complete.
 pub(crate) const WITHIN: Micros = 30 * SECOND;
+
+/// How long an alarm may take after an owner has lost a record.
+const ALARM_WITHIN: Micros = 75 * SECOND;
 
 /// Fails the run unless `check` succeeds within a time.
 pub(crate) async fn eventually(
@@ -75,6 +79,7 @@ pub(crate) async fn run(world: &Rc<World>) {
         is_placed(world)
     };
     eventually(world, ("placement", WITHIN), ends_placed).await;
+    eventually(world, ("no-data-loss", ALARM_WITHIN), async || are_served_or_reported(world)).await;
     eventually(world, ("duties", WITHIN), async || follows_rules(world)).await;
     for machine in members(world) {
         eventually(world, ("progress", WITHIN), async || has_converged(world, machine)).await;

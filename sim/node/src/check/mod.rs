@@ -21,6 +21,7 @@
 //! | `backup` | An import restores the exported state, and a recovery that of the member's log. The longest log has every committed entry. |
 //! | `embedded-apply`, `embedded-call`, `embedded-progress` | Embedded hosts apply one history, in which retry windows, terms and migrations hold. Their replies, errors, reads, events and backups agree with it, and every call ends. |
 
+pub(crate) mod acknowledged;
 pub(crate) mod availability;
 pub(crate) mod copies;
 mod durable;
@@ -37,6 +38,7 @@ pub(crate) mod quorum;
 pub(crate) mod quota;
 mod reconfiguration;
 mod records;
+pub(crate) mod removals;
 pub(crate) mod rights;
 mod status;
 pub(crate) mod steps;

@@ -271,7 +271,7 @@ fn check(
                 intents.lost.contains(from) && calm.is_none() && was_silent(world, log, old),
                 "moved without the records of {from}, which is not lost"
             );
-            world.records.borrow_mut().remove(&(new.topic.incarnation, new.partition));
+            world.records.borrow_mut().abandon(old);
             world.mark("move-forced");
         }
         (Some(_), None) => crate::nemesis::after_move(world, &old.owner),

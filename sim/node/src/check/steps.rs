@@ -4,7 +4,7 @@ use super::durable::Durable;
 use super::expiry::LogTime;
 use super::quorum::{GROUPS, SAMPLE_EVERY, truth};
 use super::status::Reported;
-use super::{durable, elections, placement, quota};
+use super::{durable, elections, placement, quota, removals};
 use crate::world::World;
 use crate::world::machine::Machine;
 use holdfast_consensus::event::{Event, RoleKind};
@@ -135,6 +135,7 @@ pub(crate) fn after_step(world: &World, machine: Option<&Machine>) {
                 steps.check_status(world, at);
             }
         }
+        removals::after_step(world, machine, has_changed);
         if has_changed {
             world.check("durable-order", durable::check_partitions(world, machine));
         }

@@ -104,7 +104,7 @@ pub(super) fn request(world: &Rc<World>, slot: &Slot, need: Need) -> Request {
 }
 
 /// Independent decisions for one part of a call.
-pub(super) fn part(slot: &Slot, number: usize) -> Slot {
+pub(crate) fn part(slot: &Slot, number: usize) -> Slot {
     Slot { variant: slot.draw("part") + number, ..*slot }
 }
 

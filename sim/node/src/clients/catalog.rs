@@ -12,7 +12,6 @@ use crate::slots::Slot;
 use crate::world::world;
 use holdfast_fsm::records::{Assignment, Link, Owner};
 use holdfast_fsm::view::{Schema, WholeTopic};
-use holdfast_log::Disk;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
@@ -67,9 +66,7 @@ impl Call for Query {
     fn draw(request: &Request, slot: &Slot) -> Self {
         let (world, log) = (&request.world, &request.world.ledger.borrow().metadata);
         let mut written = log.latest().assignments();
-        written.retain(|it| {
-            directory(world, it, &it.owner).is_some_and(|it| it.is_dir("records").is_ok())
-        });
+        written.retain(|it| directory(world, it, &it.owner).is_some_and(|it| it.is_written()));
         slot.generate(log, NAMES, |draw| {
             let name = draw.name();
             let number = slot.pick("after", &[0, 0, 1, 1, 2, u32::MAX]);

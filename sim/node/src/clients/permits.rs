@@ -1,8 +1,9 @@
 //! Generates a broker's calls to the deletion guard and to the partition storage of its node. Its claims come from
 //! current and outdated states, and it uses permits for the right and the wrong purpose.
 
-use super::broker::{RECORDS, length};
+use super::broker::copy_in;
 use super::calls::Family;
+use super::operator::misplace;
 use super::request::{Request, inside};
 use crate::check::copies::{holds, live, names};
 use crate::check::ensure;
@@ -105,10 +106,15 @@ impl Use {
         machine.disk().is_dir(&self.path(file)).is_ok()
     }
 
+    fn is_written(&self, machine: &Machine) -> bool {
+        let name = Place::of(&self.copy).to_string();
+        copy_in(machine, "topics", &name).is_some_and(|it| it.is_written())
+    }
+
     /// A copy stays in place during a write, and no write starts after its removal.
     async fn write(&self, machine: &Machine) -> Result<(), String> {
         let lease = self.partitions.plane().lease(&self.copy);
-        let Some(lease) = lease.ok().filter(|_| self.has(machine, RECORDS)) else { return Ok(()) };
+        let Some(lease) = lease.ok().filter(|_| self.is_written(machine)) else { return Ok(()) };
         for lasts in [200, 0] {
             let entered = lease.enter();
             sleep(lasts * MILLISECOND).await;
@@ -146,6 +152,8 @@ impl Use {
         let log = &world.ledger.borrow().metadata;
         let is_true = |at| claim == ours && holds(log.model(at), &claim);
         let is_right = match (&result, &claim) {
+            // The checker of removals judges what becomes of a copy's records.
+            (Ok(_), Claim::CopyGone(_) | Claim::MovedAway { .. }) if claim == ours => true,
             (Ok(_), Claim::Gone(_) | Claim::CopyGone(_)) => (applied..=log.end()).any(is_true),
             (Ok(_), _) => (floor..=log.end()).any(is_true),
             (Err(why), _) => {
@@ -164,13 +172,8 @@ impl Use {
             return Ok(());
         }
         let (kind, disk, place) = (Method::of(&self.slot), machine.disk(), Place::of(&self.copy));
-        // An operator moves an empty copy to the trash by mistake. The node must restore it.
         if kind == Method::Misplace && !self.copy.topic.name.starts_with("data") {
-            let [from, to] = ["topics", "trash"].map(|it| format!("{DATA_DIR}/data/{it}"));
-            let moved = disk.rename(&format!("{from}/{place}"), &format!("{to}/{place}"));
-            let moved = moved.and_then(|()| disk.sync_dir(&from)).and_then(|()| disk.sync_dir(&to));
-            world().intents.borrow_mut().misplaced.insert(place.dir());
-            tracing::debug!("misplaced {place}: {moved:?}");
+            misplace(&world(), machine, &place);
         }
         let cursor = || self.partitions.plane().cursor(&self.copy, &self.child).ok().flatten();
         let file = cursor().filter(|_| !self.slot.one_in("no file", 8));
@@ -179,7 +182,7 @@ impl Use {
             _ => self.permit(machine, file.map(|it| it.cursor.attachment))?,
         };
         // With a cursor, an empty copy could not move.
-        if !self.has(machine, if kind.uses_cursor() { RECORDS } else { "stamp" }) {
+        if !self.has(machine, "stamp") || kind.uses_cursor() && !self.is_written(machine) {
             return Ok(());
         }
         let state = || {
@@ -252,7 +255,8 @@ impl Use {
                 (matches!(claim?, Claim::CopyGone(_)), plane.trash(permit?, view).map(drop))
             }
             _ => {
-                let has = length(machine, &Place::of(copy).dir()).unwrap_or(u64::MAX);
+                let segments = copy_in(machine, "topics", &Place::of(copy).to_string());
+                let has = segments.and_then(|it| it.end().ok()).unwrap_or(u64::MAX);
                 let is_allowed =
                     matches!(claim?, Claim::MovedAway { length, .. } if has <= *length);
                 (is_allowed, plane.trash(permit?, view).map(drop))

@@ -3,6 +3,7 @@
 use super::advised::Advised;
 use super::survivor::{Survivor, replay};
 use super::{Drill, mistakes, records};
+use crate::check::acknowledged::{Acknowledged, Ids};
 use crate::check::ensure;
 use crate::check::finish::{self, WITHIN, eventually, is_ready, members};
 use crate::check::ledger::Log;
@@ -32,7 +33,6 @@ use holdfast_node::restore::{
 use holdfast_service::keys::ListKeys;
 use holdfast_service::next_step::AlarmKind;
 use holdfast_service::{Consistency, Context, Need, Service};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -46,9 +46,8 @@ pub(super) struct Lost {
     /// The highest index that a client may have seen.
     applied: Option<u64>,
     /// The copies with records on each machine.
-    copies: Vec<Vec<(String, u64)>>,
-    /// The acknowledged records of each partition.
-    acknowledged: BTreeMap<(u64, u32), u64>,
+    copies: Vec<Vec<(String, Ids)>>,
+    acknowledged: Acknowledged,
 }
 
 fn applied(machine: &Machine) -> Option<u64> {
@@ -80,7 +79,7 @@ pub(super) async fn lose_cluster(world: &World) -> Lost {
         machine.down_until.set(0);
         world.network.borrow_mut().set_extra_latency(machine.number, 0);
     }
-    let copies = world.machines.iter().map(records::copies).collect();
+    let copies = world.machines.iter().map(|it| records::copies(world, it)).collect();
     let acknowledged = world.records.borrow().clone();
     Lost { position: Position { index: 1, history }, state_epoch, applied, copies, acknowledged }
 }
@@ -402,7 +401,7 @@ async fn add_survivors(
     if is_renamed {
         world.replace_files(second, third.disk().files());
     }
-    let mut survivors = [old.copies[first.number].clone(), records::copies(second)].concat();
+    let mut survivors = [old.copies[first.number].clone(), records::copies(world, second)].concat();
     match image.filter(|_| !is_renamed) {
         Some(image) => {
             mistakes::make(drill, second, image).await;
@@ -437,7 +436,7 @@ async fn add_survivors(
         placements(first)?.iter().try_for_each(|row| records::are_served(world, &present, row))
     };
     eventually(world, ("no-data-loss", WITHIN), are_served).await;
-    world.check("no-data-loss", records::are_kept(&survivors, [first, second]));
+    world.check("no-data-loss", records::are_kept(world, &survivors, [first, second]));
     operator.follow().await;
     if third.is_enabled.get() {
         survivors.extend(old.copies[third.number].clone());

@@ -79,7 +79,7 @@ impl Drill<'_> {
         join_all((0..count).map(call)).await;
     }
 
-    fn kill_for(&self, machine: &Machine, time: Micros) {
+    pub(super) fn kill_for(&self, machine: &Machine, time: Micros) {
         machine.down_until.set(self.world.now().saturating_add(time));
         self.world.kill(machine);
     }
@@ -99,7 +99,7 @@ impl Drill<'_> {
     }
 
     /// Creates a topic with a partition for each voter, and lets the brokers write to it.
-    async fn create(&self, name: &str) {
+    pub(super) async fn create(&self, name: &str) {
         let new = json!({ "name": name, "partitions": self.voters });
         self.retry(async || create_topic(self.request(), new.clone()).await).await;
         self.world.brokers.set(Activity::Writing);
@@ -219,15 +219,23 @@ impl Drill<'_> {
         if self.slot.one_in("deletes", 2) {
             self.delete_topics().await;
         }
+        self.pass_a_day(|| ()).await;
+    }
+
+    /// The clocks skip 23 hours, and two more after `meanwhile`.
+    pub(super) async fn pass_a_day(&self, meanwhile: impl FnOnce()) {
+        let world = self.world;
+        let activity = world.brokers.get();
         // The day of an entry in the trash starts with the first pass that finds it.
         self.create("empty-drill").await;
-        self.retry(async || is_placed(self.world)).await;
-        members(self.world)
-            .for_each(|it| it.old_trash.borrow_mut().extend(copies::names(it, "trash")));
-        for hours in [23, 2] {
-            self.world.executor.skip(hours * HOUR);
-            sleep(3 * SECOND / 2).await;
-        }
+        world.brokers.set(activity);
+        self.retry(async || is_placed(world)).await;
+        members(world).for_each(|it| it.old_trash.borrow_mut().extend(copies::names(it, "trash")));
+        world.executor.skip(23 * HOUR);
+        sleep(3 * SECOND / 2).await;
+        meanwhile();
+        world.executor.skip(2 * HOUR);
+        sleep(3 * SECOND / 2).await;
     }
 
     /// A rule asks for the promotion of a learner while a voter is down.

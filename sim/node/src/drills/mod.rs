@@ -8,6 +8,7 @@ mod mistakes;
 mod records;
 mod rivals;
 mod rollback;
+mod sloppy;
 mod slowness;
 mod survivor;
 
@@ -24,6 +25,9 @@ use crate::world::{World, sleep};
 use holdfast_service::Need;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
+
+/// The number under which a tape has the decisions of [`with_mistakes`]. The attempts at a plan have lower ones.
+const MISTAKES: u64 = 1_000;
 
 /// One situation, with the voter that it concerns.
 struct Drill<'a> {
@@ -132,4 +136,11 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         _ => drill.cause().await,
     }
     finish::run(world).await;
+}
+
+/// Gives the brokers of a seed with mistakes more occasions for them, and lets the trash's day pass.
+pub(crate) async fn with_mistakes(world: &Rc<World>) {
+    if world.setup.mistakes.any() {
+        Drill::new(world, draw(world, MISTAKES)).await.provoke_mistakes().await;
+    }
 }

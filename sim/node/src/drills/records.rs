@@ -1,32 +1,42 @@
 //! Checks the brokers' records on the disks that survive a disaster.
 
-use crate::check::copies::{names, partition_of};
+use crate::check::acknowledged::{Acknowledged, Ids, ids, partition_of_row, served};
+use crate::check::copies::names;
 use crate::check::ensure;
 use crate::check::ledger::Log;
-use crate::clients::broker::{RECORDS, directory, machine_of, number};
+use crate::clients::broker::{Segments, copy_in, directory, machine_of};
 use crate::world::World;
-use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::machine::Machine;
 use holdfast_fsm::records::Assignment;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-/// The copies with records outside the trash, by the names of their directories.
-pub(super) fn copies(machine: &Machine) -> Vec<(String, u64)> {
-    let count = |name: &str| {
-        number(&machine.disk().within(&format!("{DATA_DIR}/data/topics/{name}")).ok()?, RECORDS)
-    };
-    let all = names(machine, "topics").into_iter();
-    all.filter_map(|name| count(&name).filter(|it| *it > 0).map(|count| (name, count))).collect()
+/// The acknowledged records in a directory.
+fn acknowledged_in(world: &World, copy: Option<Segments>) -> Ids {
+    let records = world.records.borrow();
+    ids(copy).into_iter().filter(|id| records.partition(*id).is_some()).collect()
 }
 
-/// Nothing was deleted since the disaster, so each of these copies still exists, or a copy that is at least as long.
-pub(super) fn are_kept(survivors: &[(String, u64)], machines: [&Machine; 2]) -> Result<(), String> {
-    let found = machines.map(copies).concat();
-    for (name, count) in survivors {
-        let is_kept =
-            found.iter().any(|it| partition_of(&it.0) == partition_of(name) && it.1 >= *count);
-        ensure!(is_kept, "the {count} records of {name} are not in {found:?}");
+/// The copies with records outside the trash, by the names of their directories.
+pub(super) fn copies(world: &World, machine: &Machine) -> Vec<(String, Ids)> {
+    let read = |name: String| {
+        let records = acknowledged_in(world, copy_in(machine, "topics", &name));
+        (!records.is_empty()).then_some((name, records))
+    };
+    names(machine, "topics").into_iter().filter_map(read).collect()
+}
+
+/// Nothing was deleted since the disaster, so the records of each of these copies still exist outside the trash.
+pub(super) fn are_kept(
+    world: &World,
+    survivors: &[(String, Ids)],
+    machines: [&Machine; 2],
+) -> Result<(), String> {
+    let found = machines.map(|it| copies(world, it)).concat();
+    for (name, records) in survivors {
+        let is_kept = found.iter().any(|(_, kept)| records.is_subset(kept));
+        ensure!(is_kept, "the records {records:?} of {name} are not in {found:?}");
     }
     Ok(())
 }
@@ -35,7 +45,7 @@ pub(super) fn are_kept(survivors: &[(String, u64)], machines: [&Machine; 2]) -> 
 /// has moved the partition, the node may report it missing instead, but must not serve its trashed copy.
 pub(super) fn are_served(
     world: &World,
-    survivors: &[(String, u64)],
+    survivors: &[(String, Ids)],
     row: &Assignment,
 ) -> Result<(), String> {
     let has_volume =
@@ -49,11 +59,11 @@ pub(super) fn are_served(
     );
     let lost = world.ledger.borrow().metadata.latest().assignments();
     let lost = lost.iter().find(|it| (it.topic.incarnation, it.partition) == partition);
-    let acknowledged = world.records.borrow().get(&partition).copied();
-    let Some(lost) = lost.filter(|_| acknowledged.is_some() && row.stamp.epoch == 0) else {
+    let acknowledged = world.records.borrow().owed(partition);
+    let Some(lost) = lost.filter(|_| !acknowledged.is_empty() && row.stamp.epoch == 0) else {
         return Ok(());
     };
-    let found = directory(world, row, &row.owner).map(|it| number(&it, RECORDS));
+    let found = directory(world, row, &row.owner).map(|it| acknowledged_in(world, Some(it)));
     // The restored cluster may have completed a move that was in progress.
     if lost.stamp.incarnation <= row.stamp.incarnation && lost.forced_at == row.forced_at {
         let copies =
@@ -63,8 +73,8 @@ pub(super) fn are_served(
         let waits = machine.node().is_some_and(|it| it.report().has_lost(&row.stamp))
             && has_started_to_move(world, row);
         ensure!(
-            (is_open || waits) && found >= Some(acknowledged),
-            "{name} (open: {is_open}) has {found:?} of {acknowledged:?} records"
+            (is_open || waits) && found.as_ref().is_some_and(|it| acknowledged.is_subset(it)),
+            "{name} (open: {is_open}) has {found:?} of the records {acknowledged:?}"
         );
         world.mark("records-restored");
     } else if found.is_none() {
@@ -80,7 +90,7 @@ pub(super) fn are_served(
             survivors.iter().any(|it| it.0.contains(&placement))
         });
         ensure!(
-            has_survived || found <= Some(Some(0)),
+            has_survived || found.is_some_and(|it| it.is_empty()),
             "{name} is served from a copy that had moved away"
         );
     }
@@ -98,7 +108,7 @@ fn has_started_to_move(world: &World, row: &Assignment) -> bool {
 /// Every partition has a directory. If the copy of its last owner in the lost history has survived, it has those records.
 pub(super) fn are_repaired(
     world: &World,
-    survivors: &[(String, u64)],
+    survivors: &[(String, Ids)],
     restored: &Log,
     rows: &[Assignment],
 ) -> Result<(), String> {
@@ -107,7 +117,7 @@ pub(super) fn are_repaired(
     }
     for lost in world.ledger.borrow().metadata.latest().assignments() {
         let place = wanted(&lost, &lost.owner).next().map(|copy| Place::of(&copy).to_string());
-        let Some((_, count)) = survivors.iter().find(|(name, _)| Some(name) == place.as_ref())
+        let Some((_, records)) = survivors.iter().find(|(name, _)| Some(name) == place.as_ref())
         else {
             continue;
         };
@@ -125,10 +135,10 @@ pub(super) fn are_repaired(
             continue;
         }
         let row = rows.iter().find(|row| row.stamp.name == lost.stamp.name);
-        let found = row.and_then(|row| number(&directory(world, row, &row.owner)?, RECORDS));
+        let found = row.map(|row| served(world, row)).unwrap_or_default();
         ensure!(
-            found >= Some(*count),
-            "{} has {found:?} of the {count} records in {place:?}",
+            records.is_subset(&found),
+            "{} has {found:?} of the records {records:?} in {place:?}",
             lost.stamp.name
         );
         if row.is_some_and(|row| row.stamp.epoch != 0) {
@@ -141,13 +151,13 @@ pub(super) fn are_repaired(
 /// Each partition of the restored state has its acknowledged records, or a step has `announced` their loss.
 pub(super) fn no_loss_is_silent(
     world: &World,
-    acknowledged: &BTreeMap<(u64, u32), u64>,
+    acknowledged: &Acknowledged,
     announced: &BTreeSet<String>,
-    survivors: &[(String, u64)],
+    survivors: &[(String, Ids)],
     restored: &Log,
     rows: &[Assignment],
 ) -> Result<(), String> {
-    let partition = |row: &Assignment| (row.topic.incarnation, row.partition);
+    let partition = partition_of_row;
     let lost = world.ledger.borrow().metadata.latest().assignments();
     for old in restored.latest().assignments() {
         // A forced move leaves no trace on its source, so only the disk of its target can reveal it.
@@ -162,11 +172,11 @@ pub(super) fn no_loss_is_silent(
             continue;
         }
         let row = rows.iter().find(|row| partition(row) == partition(&old));
-        let found = row.and_then(|row| number(&directory(world, row, &row.owner)?, RECORDS));
-        let count = acknowledged.get(&partition(&old)).copied();
+        let found = row.map(|row| served(world, row)).unwrap_or_default();
+        let owed = acknowledged.owed(partition(&old));
         ensure!(
-            found >= count,
-            "{} has {found:?} of {count:?} records, and no step has announced that",
+            owed.is_subset(&found),
+            "{} has {found:?} of the records {owed:?}, and no step has announced that",
             old.stamp.name
         );
     }

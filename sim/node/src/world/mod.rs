@@ -10,13 +10,16 @@ pub(crate) mod process;
 
 pub(crate) use executor::{ProcessId, sleep};
 
+use crate::check::acknowledged::Acknowledged;
 use crate::check::intents::Intents;
 use crate::check::ledger::Ledger;
 use crate::check::quorum::Truth;
 use crate::check::quota::Quota;
+use crate::check::removals::{self, Removals};
 use crate::check::steps::{self, Steps};
 use crate::check::writes::Writes;
 use crate::clients::broker::Activity;
+use crate::clients::broker::mistakes;
 use crate::clients::export::Backup;
 use crate::clients::leases::Grant;
 use crate::nemesis::Triggers;
@@ -78,8 +81,9 @@ pub(crate) struct World {
     pub(crate) tokens: RefCell<Vec<String>>,
     /// Whether a password matches a hash. Finding that out is expensive.
     pub(crate) passwords: RefCell<BTreeMap<(String, String), bool>>,
-    /// The acknowledged records of each partition, by the topic's incarnation and the partition's number.
-    pub(crate) records: RefCell<BTreeMap<(u64, u32), u64>>,
+    pub(crate) records: RefCell<Acknowledged>,
+    pub(crate) removals: RefCell<Removals>,
+    pub(crate) mistakes: RefCell<mistakes::Pending>,
     /// The last complete export.
     pub(crate) backup: RefCell<Option<Backup>>,
     pub(crate) embedded: crate::embedded::Embedded,
@@ -118,6 +122,8 @@ impl World {
             tokens: RefCell::default(),
             passwords: RefCell::default(),
             records: RefCell::default(),
+            removals: RefCell::default(),
+            mistakes: RefCell::default(),
             backup: RefCell::default(),
             embedded: crate::embedded::Embedded::default(),
             marks: RefCell::default(),
@@ -223,6 +229,7 @@ impl World {
             Ok(Some(number)) if self.machines[number].disk().is_blown() => {
                 self.mark("power-loss-inside-a-job");
                 self.cut_power(&self.machines[number]);
+                removals::judge(self, &self.machines[number]);
             }
             Ok(number) => steps::after_step(self, number.map(|it| &self.machines[it])),
             Err(why) => self.fail("livelock", why),

@@ -2,7 +2,7 @@
 
 use super::machine::{DATA_DIR, Machine};
 use super::{MILLISECOND, SECOND, World, sleep};
-use crate::check::steps;
+use crate::check::{removals, steps};
 use crate::clients::{broker, members};
 use holdfast_fsm::command::kind;
 use holdfast_fsm::levels::TYPE_OF_FIRST_RELEASE;
@@ -182,7 +182,8 @@ impl World {
 
     /// Kills the process, and replaces all files of the machine.
     pub(crate) fn replace_files(&self, machine: &Machine, files: BTreeMap<String, Vec<u8>>) {
-        self.end_process(machine, machine.disk().with_files(files));
+        let replace = || self.end_process(machine, machine.disk().with_files(files));
+        removals::by_others(self, machine, replace);
         self.setup.disks.mount(machine);
         self.forget(machine);
     }

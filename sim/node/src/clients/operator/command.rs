@@ -1,9 +1,11 @@
 //! The operator's commands. Any node takes them, and relays them to the leader.
 
 use super::Operation;
+use crate::check::acknowledged::are_elsewhere;
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, json};
 use crate::slots::pick;
+use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_host::MembershipRequest;
@@ -232,6 +234,23 @@ impl Command {
         Ok(request)
     }
 
+    /// The machine that this command empties, unless it accepts the loss of its records.
+    fn emptied<'a>(&self, world: &'a World) -> Option<&'a Machine> {
+        let (Self::Drain { node, lost: false }
+        | Self::Change(node, MembershipRequest::Leave { lost: false, .. })) = self
+        else {
+            return None;
+        };
+        world.machines.iter().find(|it| it.name == *node)
+    }
+
+    fn leaves_no_record(&self, done: &Request) -> Result<(), String> {
+        let world = &done.world;
+        let machine = self.emptied(world).filter(|_| !world.ledger.borrow().is_closed);
+        let verdict = machine.map_or(Ok(()), |it| are_elsewhere(world, it, done.begun));
+        verdict.map_err(|why| format!("{self:?} is done, but {why}"))
+    }
+
     /// Repeats the command for a while. The checkers decide whether it may take effect.
     pub(crate) async fn insist(&self, world: &Rc<World>, duration: Micros) {
         self.intend(world);
@@ -252,7 +271,10 @@ impl Command {
                 .attempt(world, attempt, pick(&[1_000, 150, 2_500, 1_000, 600], attempt))
                 .await
             {
-                Ok(request) => return request,
+                Ok(request) => {
+                    world.check("drain", self.leaves_no_record(&request));
+                    return request;
+                }
                 Err(why) if world.now() > deadline => {
                     world.fail("progress", format!("{self:?} is never done: {}", why.message));
                 }

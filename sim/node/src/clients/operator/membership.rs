@@ -2,8 +2,8 @@
 
 use super::call::has_goal;
 use super::{Command, partitions, rules, voters};
-use crate::check::ensure;
 use crate::check::finish::{WITHIN, eventually};
+use crate::check::{ensure, removals};
 use crate::clients::{self, leases};
 use crate::focus::Feature;
 use crate::slots::Slot;
@@ -228,7 +228,7 @@ pub(crate) async fn lose(world: &Rc<World>, number: usize, slot: &Slot) {
     }
     machine.is_enabled.set(false);
     world.cut_power(machine);
-    machine.owner.take();
+    removals::by_others(world, machine, || machine.owner.take());
     change(world, machine, request).await;
     partitions::abort_stranded_moves(world).await;
     let rows = world.ledger.borrow().metadata.latest().assignments();

@@ -1,18 +1,21 @@
 //! Drains nodes, rebalances and moves partitions.
 
 use super::{Command, Operation, voters};
-use crate::check::ensure;
 use crate::check::placement::{drains, votes};
 use crate::check::quorum::truth;
 use crate::check::rights::Caller;
+use crate::check::{ensure, removals};
 use crate::clients::arguments::part;
 use crate::clients::broker::machine_of;
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, body};
 use crate::slots::{Slot, pick};
 use crate::world::World;
+use crate::world::machine::{DATA_DIR, Machine};
 use holdfast_fsm::records::{Assignment, Owner};
+use holdfast_log::Disk;
 use holdfast_node::error::Kind;
+use holdfast_partitions::plane::Place;
 use holdfast_service::{Context, Service};
 use serde_json::Value;
 use std::rc::Rc;
@@ -138,4 +141,17 @@ pub(super) async fn abort_stranded_moves(world: &Rc<World>) {
             Command::Abort(partition, Some(target.stamp.incarnation)).repeat(world).await;
         }
     }
+}
+
+/// Moves a live copy to the trash by mistake. The node must restore it.
+pub(crate) fn misplace(world: &World, machine: &Machine, place: &Place) {
+    let disk = machine.disk();
+    let [from, to] = ["topics", "trash"].map(|it| format!("{DATA_DIR}/data/{it}"));
+    let moved = removals::by_others(world, machine, || {
+        disk.rename(&format!("{from}/{place}"), &format!("{to}/{place}"))?;
+        disk.sync_dir(&from)?;
+        disk.sync_dir(&to)
+    });
+    world.intents.borrow_mut().misplaced.insert(place.dir());
+    tracing::info!("OPERATOR misplaces {place}: {moved:?}");
 }
