@@ -142,6 +142,7 @@ pub const MARKS: &[&str] = &[
     "thin-links",
     "topic-changed",
     "two-departures",
+    "uncovered-copy-archived",
     "unfit-newcomer",
     "unserved-records-reported",
     "upgraded",

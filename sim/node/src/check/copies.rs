@@ -4,6 +4,7 @@ use super::acknowledged::{are_at_owner, ids, partition_of_row, served};
 use super::ensure;
 use super::finish::members;
 use crate::clients::broker::{copy_in, directory, machine_of};
+use crate::clients::operator::is_archived;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -56,7 +57,7 @@ fn is_in_use(model: &Model, copy: &CopyStamp) -> bool {
 
 /// True if a copy in this area must go: its topic is deleted, or its move has ended and no mistake or lost owner explains
 /// why it should stay.
-fn must_go(world: &World, machine: &Machine, area: &str, copy: &CopyStamp) -> bool {
+pub(crate) fn must_go(world: &World, machine: &Machine, area: &str, copy: &CopyStamp) -> bool {
     let log = &world.ledger.borrow().metadata;
     let partition = (copy.topic.incarnation, copy.partition);
     let rows = log.latest().assignments();
@@ -149,7 +150,7 @@ fn keeps_trash(
         // A forced placement adopts an older copy under its own name.
         let mut others = names(machine, "topics").into_iter().chain(trash.clone());
         let is_live = others.any(|it| partition_of(&it) == partition_of(&name));
-        ensure!(is_due || is_live, "has removed {name} early");
+        ensure!(is_due || is_live || is_archived(machine, &name), "has removed {name} early");
     }
     let partitions = machine.node().and_then(|it| it.partitions());
     let entries = partitions.filter(|_| trash.len() > seen.len()).map(|it| it.plane().trashed());

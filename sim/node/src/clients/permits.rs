@@ -25,8 +25,7 @@ methods! {
     AdvanceCursor "advance_cursor" 8,
     DropCursor "drop_cursor" 10,
     Discard "discard" 4,
-    Trash "trash" 4,
-    TrashMoved "trash_moved" 8,
+    Trash "trash" 12,
     Create "create" 2,
     Lease "lease" 3,
     Misplace "misplace" 1,
@@ -136,7 +135,7 @@ impl Use {
             Method::ReplaceCursor => Claim::Current { attachment, file },
             Method::DropCursor => Claim::Gone(attachment),
             Method::Discard => Claim::Gone(self.topic.clone()),
-            Method::Trash => Claim::CopyGone(copy),
+            Method::Trash if !slot.one_in("has moved", 3) => Claim::CopyGone(copy),
             _ => Claim::MovedAway { copy, length },
         };
         let ours = claim.clone();
@@ -152,14 +151,12 @@ impl Use {
         let log = &world.ledger.borrow().metadata;
         let is_true = |at| claim == ours && holds(log.model(at), &claim);
         let is_right = match (&result, &claim) {
-            // The checker of removals judges what becomes of a copy's records.
-            (Ok(_), Claim::CopyGone(_) | Claim::MovedAway { .. }) if claim == ours => true,
             (Ok(_), Claim::Gone(_) | Claim::CopyGone(_)) => (applied..=log.end()).any(is_true),
             (Ok(_), _) => (floor..=log.end()).any(is_true),
             (Err(why), _) => {
-                use Keep::{Behind, Live, NotAttached};
-                let denies = matches!(why, Live { .. } | NotAttached { .. } | Behind { .. })
-                    || matches!(why, Keep::BadStamp(_));
+                use Keep::{BadStamp, Behind, Live, NotAttached};
+                let denies =
+                    matches!(why, Live { .. } | NotAttached { .. } | Behind { .. } | BadStamp(_));
                 !denies || machine.applied() < applied || !(applied..=log.end()).all(is_true)
             }
         };
@@ -196,7 +193,7 @@ impl Use {
             true => disk.flip_bit(&self.path("stamp"), offset, 0).map_err(|e| e.to_string()),
             false => Ok(()),
         };
-        let outcome = flip().map(|()| self.apply(machine, permit))?;
+        let outcome = flip().map(|()| self.apply(permit))?;
         let Some((is_allowed, has_succeeded)) = flip().map(|()| outcome)? else { return Ok(()) };
         let noted = before.2 + usize::from(before.1.is_some());
         let expected = match kind {
@@ -218,7 +215,7 @@ impl Use {
     }
 
     /// Returns whether the call is allowed, and whether it has succeeded.
-    fn apply(&self, machine: &Machine, permit: Option<Permit>) -> Option<(bool, bool)> {
+    fn apply(&self, permit: Option<Permit>) -> Option<(bool, bool)> {
         let (Self { slot, view, copy, child, to, .. }, plane) = (self, self.partitions.plane());
         let stored = plane.cursor(copy, child).ok()?;
         let old = stored.as_ref().map(|it| &it.cursor);
@@ -251,16 +248,7 @@ impl Use {
                     done.is_ok_and(|it| (it.topic(), it.count()) == (of, 2)),
                 ));
             }
-            Method::Trash => {
-                (matches!(claim?, Claim::CopyGone(_)), plane.trash(permit?, view).map(drop))
-            }
-            _ => {
-                let segments = copy_in(machine, "topics", &Place::of(copy).to_string());
-                let has = segments.and_then(|it| it.end().ok()).unwrap_or(u64::MAX);
-                let is_allowed =
-                    matches!(claim?, Claim::MovedAway { length, .. } if has <= *length);
-                (is_allowed, plane.trash(permit?, view).map(drop))
-            }
+            _ => (matches!(claim?, Claim::CopyGone(_)), plane.trash(permit?, view).map(drop)),
         };
         (result != Err(Keep::InUse)).then_some((is_allowed, result.is_ok()))
     }

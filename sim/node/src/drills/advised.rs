@@ -5,14 +5,13 @@ use crate::check::copies::names;
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
 use crate::clients::bulk;
-use crate::clients::operator::{Command, start_empty};
+use crate::clients::operator::{Command, archive, start_empty};
 use crate::clients::request::Request;
-use crate::world::machine::{DATA_DIR, Machine};
+use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_fsm::records::Assignment;
 use holdfast_host::MembershipRequest::{Join, Replace};
-use holdfast_log::Disk;
 use holdfast_service::next_step::{AlarmKind, NextStep};
 use holdfast_service::repair::Choices;
 use holdfast_service::{Context, Need, Service};
@@ -107,7 +106,7 @@ impl<'a> Advised<'a> {
                 [("topics", quarantined), ("trash", names(machine, "trash"))]
             {
                 directories.retain(is_of_topic);
-                archive(machine, area, &directories);
+                archive_all(self.world, machine, area, &directories);
             }
         }
     }
@@ -176,7 +175,7 @@ impl<'a> Advised<'a> {
                 Command::Repair(Choices { accepts_loss: true, ..nothing })
             }
             NextStep::Archive { node, directories } => {
-                return archive(self.machine(&node), "topics", &directories);
+                return archive_all(world, self.machine(&node), "topics", &directories);
             }
         };
         command.intend(world);
@@ -222,11 +221,8 @@ async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, Strin
     step.await.map_err(|why| why.message)
 }
 
-fn archive(machine: &Machine, area: &str, directories: &[String]) {
-    let disk = machine.disk();
+fn archive_all(world: &World, machine: &Machine, area: &str, directories: &[String]) {
     for name in directories {
-        let moved =
-            disk.rename(&format!("{DATA_DIR}/data/{area}/{name}"), &format!("archived-{name}"));
-        moved.expect("the disk has no fault");
+        archive(world, machine, area, name).expect("the disk has no fault");
     }
 }

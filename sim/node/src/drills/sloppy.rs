@@ -5,7 +5,7 @@ use crate::check::acknowledged::partition_of_row;
 use crate::check::finish::{self, is_placed};
 use crate::clients::arguments::part;
 use crate::clients::broker::{Activity, machine_of, mistakes};
-use crate::clients::operator::{Command, misplace, voters};
+use crate::clients::operator::{Command, drain, misplace, resume, voters};
 use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, sleep};
@@ -26,6 +26,10 @@ impl Drill<'_> {
         self.create(TOPIC).await;
         for round in 0..ROUNDS {
             self.round(round, &part(&self.slot, round)).await;
+        }
+        if self.slot.one_in("drains", 2) {
+            drain(world, self.machine.number, false).await;
+            resume(world, self.machine.number).await;
         }
         sleep(SECOND).await;
         world.brokers.set(Activity::Copying);

@@ -11,8 +11,11 @@ use super::request::{Request, json};
 use crate::check::rights::Right;
 use crate::slots::Slot;
 use crate::world::world;
-use holdfast_consensus::Micros;
+use bytes::Bytes;
+use holdfast_consensus::{ClusterId, Micros, codec};
 use holdfast_node::error::{Error, Kind};
+use holdfast_node::node::owners::digest;
+use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId};
 use holdfast_service::leader::{Relay, Routed};
 use holdfast_service::repair::Choices;
 use holdfast_service::{Context, Need, Service};
@@ -34,6 +37,8 @@ methods! {
     NextStep "next_step" 2,
     Copies "copies" 1,
     RepairPlan "repair_plan" 1,
+    Compare "compare" 2,
+    Uncovered "uncovered" 2,
     Endpoints "endpoints" 2,
     ReplicaSummary "replica_summary" 1,
     IsHistoryOff "is_history_off" 1,
@@ -145,6 +150,11 @@ impl Query {
             Method::Status => json(&service.status(cx, self.flag).await?),
             Method::NextStep => service.next_step(cx).await?.action().into(),
             Method::Copies => json(&service.copies(cx, None).await?),
+            Method::Compare => {
+                let question = question()?;
+                json(&service.compare(cx, &digest(&question), question).await?.len())
+            }
+            Method::Uncovered => json(&service.uncovered(cx).await?),
             Method::RepairPlan => json(&service.repair_plan(cx, &Choices::default()).await?),
             Method::Readiness => json(&service.readiness().await.ok().map(|alarm| alarm.is_some())),
             Method::CheckStore => service.check_store().is_ok().into(),
@@ -179,6 +189,28 @@ impl Query {
     }
 }
 
+/// Asks for the files of a copy that no node has. The nodes themselves ask about real ones.
+fn question() -> Result<Bytes, Error> {
+    const NONCE: [u64; 2] = [1, 1];
+    const FILES: u32 = 0;
+    let stamp = |kind| Stamp {
+        cluster: ClusterId(1),
+        epoch: 0,
+        group: 0,
+        kind,
+        name: "absent".to_owned(),
+        incarnation: 1,
+    };
+    let copy = CopyStamp {
+        volume: VolumeId(1),
+        topic: stamp(ResourceKind::Topic),
+        partition: 0,
+        placed: stamp(ResourceKind::Move),
+    };
+    let encoded = codec::encode("question", &(NONCE, copy, FILES));
+    encoded.map(Bytes::from).map_err(|why| Error::internal(why.to_string()))
+}
+
 impl Call for Query {
     const METHODS: &[(&str, u64)] = Method::ALL;
 
@@ -206,6 +238,7 @@ impl Call for Query {
             | Method::RepairPlan
             | Method::Endpoints
             | Method::ReplicaSummary => Need::Read,
+            Method::Compare | Method::Uncovered => Need::LocalRead,
             _ => Need::LastKnown,
         }
     }
@@ -220,6 +253,7 @@ impl Call for Query {
             | Method::RepairPlan
             | Method::RebalancePlan => Right::Cluster.or(Right::Member),
             Method::NextStep => Right::Cluster,
+            Method::Compare | Method::Uncovered => Right::Member,
             Method::Endpoints | Method::ReplicaSummary => Right::All(Vec::new()),
             _ => Right::All(Vec::new()).or(Right::Member),
         }

@@ -1,6 +1,7 @@
 //! The operator's commands. Any node takes them, and relays them to the leader.
 
 use super::Operation;
+use super::partitions::archive_obstacle;
 use crate::check::acknowledged::are_elsewhere;
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, json};
@@ -234,21 +235,21 @@ impl Command {
         Ok(request)
     }
 
-    /// The machine that this command empties, unless it accepts the loss of its records.
-    fn emptied<'a>(&self, world: &'a World) -> Option<&'a Machine> {
-        let (Self::Drain { node, lost: false }
-        | Self::Change(node, MembershipRequest::Leave { lost: false, .. })) = self
+    /// The machine that this command empties, and whether the operator declares its records lost.
+    fn emptied<'a>(&self, world: &'a World) -> Option<(&'a Machine, bool)> {
+        let (Self::Drain { node, lost }
+        | Self::Change(node, MembershipRequest::Leave { lost, .. })) = self
         else {
             return None;
         };
-        world.machines.iter().find(|it| it.name == *node)
+        let machine = world.machines.iter().find(|it| it.name == *node)?;
+        (!world.ledger.borrow().is_closed).then_some((machine, *lost))
     }
 
     fn leaves_no_record(&self, done: &Request) -> Result<(), String> {
-        let world = &done.world;
-        let machine = self.emptied(world).filter(|_| !world.ledger.borrow().is_closed);
-        let verdict = machine.map_or(Ok(()), |it| are_elsewhere(world, it, done.begun));
-        verdict.map_err(|why| format!("{self:?} is done, but {why}"))
+        let Some((machine, false)) = self.emptied(&done.world) else { return Ok(()) };
+        are_elsewhere(&done.world, machine, done.begun)
+            .map_err(|why| format!("{self:?} is done, but {why}"))
     }
 
     /// Repeats the command for a while. The checkers decide whether it may take effect.
@@ -278,7 +279,11 @@ impl Command {
                 Err(why) if world.now() > deadline => {
                     world.fail("progress", format!("{self:?} is never done: {}", why.message));
                 }
-                Err(_) => {}
+                Err(why) => {
+                    if let Some((machine, _)) = self.emptied(world) {
+                        archive_obstacle(world, machine, &why.message);
+                    }
+                }
             }
             sleep(100 * MILLISECOND).await;
         }

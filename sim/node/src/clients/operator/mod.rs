@@ -9,7 +9,9 @@ mod partitions;
 pub(crate) use call::Operation;
 pub(crate) use command::Command;
 pub(crate) use membership::{change, join, leave, lose, replace, start_empty};
-pub(crate) use partitions::{create_topic, drain, misplace, move_one, resume};
+pub(crate) use partitions::{
+    archive, create_topic, drain, is_archived, misplace, move_one, resume,
+};
 
 use crate::focus::Feature;
 use crate::slots::{Slot, Slots, pick};

@@ -1,12 +1,14 @@
 //! Drains nodes, rebalances and moves partitions.
 
 use super::{Command, Operation, voters};
+use crate::check::acknowledged::{ids, served};
+use crate::check::copies::must_go;
 use crate::check::placement::{drains, votes};
 use crate::check::quorum::truth;
 use crate::check::rights::Caller;
 use crate::check::{ensure, removals};
 use crate::clients::arguments::part;
-use crate::clients::broker::machine_of;
+use crate::clients::broker::{copy_in, machine_of};
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, body};
 use crate::slots::{Slot, pick};
@@ -18,6 +20,7 @@ use holdfast_node::error::Kind;
 use holdfast_partitions::plane::Place;
 use holdfast_service::{Context, Service};
 use serde_json::Value;
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -154,4 +157,43 @@ pub(crate) fn misplace(world: &World, machine: &Machine, place: &Place) {
     });
     world.intents.borrow_mut().misplaced.insert(place.dir());
     tracing::info!("OPERATOR misplaces {place}: {moved:?}");
+}
+
+fn in_archive(name: &str) -> String {
+    format!("archived-{name}")
+}
+
+pub(crate) fn is_archived(machine: &Machine, name: &str) -> bool {
+    machine.disk().is_dir(&in_archive(name)).is_ok()
+}
+
+/// Moves a copy out of the data directory. The operator thereby accepts the loss of its records that are not served.
+pub(crate) fn archive(world: &World, machine: &Machine, area: &str, name: &str) -> io::Result<()> {
+    let mut unserved = ids(copy_in(machine, area, name));
+    for row in world.ledger.borrow().metadata.latest().assignments() {
+        unserved = &unserved - &served(world, &row);
+    }
+    let path = format!("{DATA_DIR}/data/{area}/{name}");
+    removals::by_others(world, machine, || machine.disk().rename(&path, &in_archive(name)))?;
+    if !world.ledger.borrow().is_closed {
+        world.records.borrow_mut().give_up(&unserved);
+    }
+    Ok(())
+}
+
+/// Archives the quarantined copy for which a drain or a departure says that it waits. If neither a mistake nor a lost
+/// owner explains the quarantine, the operator keeps waiting for the node.
+pub(super) fn archive_obstacle(world: &World, machine: &Machine, response: &str) {
+    let Some(node) = machine.node() else { return };
+    let quarantined = node.partition_alarms().quarantined;
+    let Some(name) = quarantined.iter().find(|name| response.contains(*name)) else { return };
+    let found = node.partitions().and_then(|it| it.plane().list().ok()).unwrap_or_default();
+    let copy = found.into_iter().find(|it| it.place.to_string() == *name);
+    if let Some(Ok(copy)) = copy.map(|it| it.stamp)
+        && !must_go(world, machine, "topics", &copy)
+    {
+        let result = archive(world, machine, "topics", name);
+        tracing::info!("OPERATOR archives {name} on {}: {result:?}", machine.name);
+        world.mark("uncovered-copy-archived");
+    }
 }
