@@ -53,6 +53,7 @@ mod readiness;
 mod reference;
 mod released;
 mod released_data;
+mod released_latest;
 mod released_names;
 mod released_partitions;
 mod released_repairs;

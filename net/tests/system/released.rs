@@ -28,6 +28,8 @@ pub(crate) enum Release {
     R2a709471,
     /// 0.1.6
     R299a92fb,
+    /// 0.2.0
+    R1440af85,
 }
 
 impl Release {
@@ -40,6 +42,7 @@ impl Release {
             Self::R92cee12f => "92cee12f",
             Self::R2a709471 => "2a709471",
             Self::R299a92fb => "299a92fb",
+            Self::R1440af85 => "1440af85",
         }
     }
 

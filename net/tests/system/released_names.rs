@@ -1,7 +1,7 @@
 //! This build has every name in `interfaces.txt` of the releases since 0.1.4.
 
 use crate::common::{PATIENCE, http_with, parse_json};
-use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb};
+use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb, R1440af85};
 use crate::released_partitions::start;
 use crate::releases::serves;
 use serde_json::Value;
@@ -108,6 +108,11 @@ fn every_flag_variable_route_field_and_metric_of_0_1_6_still_exists() {
     names_still_exist(R299a92fb);
 }
 
+#[test]
+fn every_flag_variable_route_field_and_metric_of_0_2_0_still_exists() {
+    names_still_exist(R1440af85);
+}
+
 fn names_still_exist(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = start(release, dir.path(), &[0, 1, 2]);
@@ -137,6 +142,11 @@ fn every_kind_of_alarm_of_0_1_5_still_exists() {
 #[test]
 fn every_kind_of_alarm_of_0_1_6_still_exists() {
     alarms_still_exist(R299a92fb);
+}
+
+#[test]
+fn every_kind_of_alarm_of_0_2_0_still_exists() {
+    alarms_still_exist(R1440af85);
 }
 
 fn alarms_still_exist(release: Release) {

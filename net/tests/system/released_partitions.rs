@@ -1,7 +1,7 @@
 //! Nodes of releases since 0.1.4 start with their own settings, and keep the records and the losses of their partitions.
 
 use crate::common::{Cluster, address, binary, eventually, http_with};
-use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb};
+use crate::released::Release::{self, R2a709471, R92cee12f, R299a92fb, R1440af85};
 use crate::releases::serves;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,9 +58,20 @@ pub(crate) fn start_configured(cluster: &mut Cluster, nodes: &[u16]) {
 
 /// The directory of a topic's only partition.
 pub(crate) fn partition(data: &Path, topic: &str) -> Option<PathBuf> {
-    let entries = fs::read_dir(data.join("data/topics")).expect("a directory");
-    let mut paths = entries.map(|entry| entry.expect("an entry").path());
-    paths.find(|path| path.to_string_lossy().ends_with(&format!("-{topic}")))
+    copies(&data.join("data/topics"), topic).next()
+}
+
+/// The records of a topic's only partition, if the trash has a copy with records.
+pub(crate) fn trashed(data: &Path, topic: &str) -> Option<String> {
+    let mut files = copies(&data.join("data/trash"), topic).map(|copy| copy.join("records"));
+    Some(fs::read_to_string(files.find(|file| file.exists())?).expect(topic))
+}
+
+fn copies(folder: &Path, topic: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let suffix = format!("-{topic}");
+    let entries = fs::read_dir(folder).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.filter(move |path| path.to_string_lossy().ends_with(&suffix))
 }
 
 pub(crate) fn records(data: &Path, topic: &str) -> String {
@@ -94,6 +105,11 @@ fn the_partitions_of_0_1_6_keep_their_records_and_a_missing_one_is_not_recreated
     partitions_are_kept(R299a92fb);
 }
 
+#[test]
+fn the_partitions_of_0_2_0_keep_their_records_and_a_missing_one_is_not_recreated() {
+    partitions_are_kept(R1440af85);
+}
+
 fn partitions_are_kept(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = start(release, dir.path(), &[0, 1, 2]);
@@ -120,6 +136,11 @@ fn a_cluster_that_0_1_5_imported_keeps_its_content_and_its_quarantine() {
 #[test]
 fn a_cluster_that_0_1_6_imported_keeps_its_content_and_its_quarantine() {
     imported_cluster_is_kept(R299a92fb);
+}
+
+#[test]
+fn a_cluster_that_0_2_0_imported_keeps_its_content_and_its_quarantine() {
+    imported_cluster_is_kept(R1440af85);
 }
 
 fn imported_cluster_is_kept(release: Release) {

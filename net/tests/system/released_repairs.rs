@@ -1,8 +1,8 @@
-//! The cluster of 0.1.6 without standing snapshots works with this build: as it was, restored, and repaired.
-//! The `README.md` in `fixtures/299a92fb` tells the history of each partition.
+//! The cluster without standing snapshots of each release since 0.1.6 works with this build: as it was, restored,
+//! and repaired. The `README.md` in `fixtures/299a92fb` tells the history of each partition.
 
 use crate::common::{Cluster, eventually, get_json, http, json, lone_with, stderr, text};
-use crate::released::Release::R299a92fb;
+use crate::released::Release::{self, R299a92fb, R1440af85};
 use crate::released_partitions::{configure, records, start_configured};
 use crate::releases::repeats_reads;
 use serde_json::Value;
@@ -22,8 +22,8 @@ const NEWEST: [(&str, u16, &str); 5] = [
     ("arriving", 0, "of arriving\n"),
 ];
 
-fn configured(dir: &Path, first: u16) -> Cluster {
-    R299a92fb.unpack("cluster.tar.xz", dir);
+fn configured(release: Release, dir: &Path, first: u16) -> Cluster {
+    release.unpack("cluster.tar.xz", dir);
     configure(dir, first, &MEMBERS)
 }
 
@@ -46,9 +46,9 @@ fn is_in_backup(read: &Value) -> bool {
     ["kv ", "stream "].iter().any(|start| command.starts_with(start))
 }
 
-fn opens(first: u16, file: &str, count: usize) {
+fn opens(release: Release, first: u16, file: &str, count: usize) {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = configured(dir.path(), first);
+    let mut cluster = configured(release, dir.path(), first);
     // The second start reads what this build wrote during the first.
     for reader in [2, 0] {
         start_configured(&mut cluster, &MEMBERS);
@@ -61,18 +61,37 @@ fn opens(first: u16, file: &str, count: usize) {
 
 #[test]
 fn a_cluster_of_0_1_6_without_snapshots_opens_with_all_its_content() {
-    opens(ORIGINAL, "plain.json", 9);
+    opens(R299a92fb, ORIGINAL, "plain.json", 9);
 }
 
 #[test]
 fn a_cluster_that_0_1_6_repaired_keeps_its_decisions() {
-    opens(REPAIRED, "decided.json", 8);
+    opens(R299a92fb, REPAIRED, "decided.json", 8);
+}
+
+#[test]
+fn a_cluster_of_0_2_0_without_snapshots_opens_with_all_its_content() {
+    opens(R1440af85, ORIGINAL, "plain.json", 10);
+}
+
+#[test]
+fn a_cluster_that_0_2_0_repaired_keeps_its_decisions() {
+    opens(R1440af85, REPAIRED, "decided.json", 9);
 }
 
 #[test]
 fn a_restore_that_0_1_6_began_is_completed_and_repaired() {
+    restore_is_completed(R299a92fb);
+}
+
+#[test]
+fn a_restore_that_0_2_0_began_is_completed_and_repaired() {
+    restore_is_completed(R1440af85);
+}
+
+fn restore_is_completed(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = configured(dir.path(), RESTORED);
+    let mut cluster = configured(release, dir.path(), RESTORED);
     start_configured(&mut cluster, &MEMBERS);
     let reads = dir.path().join("decided.json");
     assert_eq!(repeats_reads(&reads, cluster.port + 2, None, is_in_backup), 2);
@@ -88,8 +107,17 @@ fn a_restore_that_0_1_6_began_is_completed_and_repaired() {
 
 #[test]
 fn the_backup_of_a_cluster_of_0_1_6_without_snapshots_is_imported() {
+    backup_is_imported(R299a92fb);
+}
+
+#[test]
+fn the_backup_of_a_cluster_of_0_2_0_without_snapshots_is_imported() {
+    backup_is_imported(R1440af85);
+}
+
+fn backup_is_imported(release: Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    R299a92fb.unpack("cluster.tar.xz", dir.path());
+    release.unpack("cluster.tar.xz", dir.path());
     let image = dir.path().join("plain.image");
     let data = dir.path().join("imported");
     json(&["import", text(&image), "--name", "n1", "--data-dir", text(&data), "--json"]);

@@ -1,13 +1,13 @@
 //! This build continues from each stage of a restore that a release since 0.1.5 began.
 
 use crate::common::{Cluster, done, holdfast, json};
-use crate::released::Release::{self, R2a709471, R299a92fb};
+use crate::released::Release::{self, R2a709471, R299a92fb, R1440af85};
 use crate::released_partitions::{assert_record, configure, start_configured};
 use crate::releases::serves;
 use std::fs;
 use std::path::Path;
 
-const RELEASES: [Release; 2] = [R2a709471, R299a92fb];
+const RELEASES: [Release; 3] = [R2a709471, R299a92fb, R1440af85];
 /// The restored members n1 to n3 are in the fixture's directories `n6` to `n8`.
 const RESTORED: u16 = 5;
 const MEMBERS: [u16; 3] = [0, 1, 2];
