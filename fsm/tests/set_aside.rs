@@ -44,6 +44,7 @@ fn member() -> MemDisk {
 fn redundant(disk: &MemDisk) -> RedundantFiles {
     RedundantFiles::of(Overlay::over(disk.clone()).expect("the disk works"), 0)
         .expect("the disk works")
+        .0
 }
 
 fn newest(disk: &MemDisk, matches: fn(&String) -> bool) -> String {
@@ -90,7 +91,7 @@ fn a_store_that_is_the_only_copy_is_kept_until_it_has_a_snapshot() {
     let disk = member_without_snapshot();
     let expected = try_start(&MemDisk::from_files(disk.files())).unwrap().store.applied().digest;
     let preview = Overlay::over(disk.clone()).unwrap();
-    let (files, only_copy) = RedundantFiles::with_only_copy(preview, 0).unwrap();
+    let (files, only_copy) = RedundantFiles::of(preview, 0).unwrap();
     assert_eq!(files.store, Vec::<String>::new());
     write_snapshot(&disk, 0).unwrap();
     let RedundantFiles { store, .. } = redundant(&disk);

@@ -240,15 +240,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
     }
 
-    /// A dispute is announced in a second report, because release 0.1.6 ignores that one and must still see the digests.
     fn send_digests(&mut self, to: MemberId, states: Vec<StateAt>, asks: bool) {
         let is_copy = self.comparison.result.standing.is_copy;
-        let report = DigestReport { states, asks, is_copy, is_disputed: false };
-        let announcement = DigestReport { asks: false, is_disputed: true, ..report.clone() };
+        let report = DigestReport { states, asks, is_copy, is_disputed: self.is_disputed() };
         self.send(to, report.into_message(), SendLane::Urgent);
-        if self.is_disputed() {
-            self.send(to, announcement.into_message(), SendLane::Urgent);
-        }
     }
 
     /// Records a peer's digests, and replies with the local ones if the peer requested them.

@@ -5,7 +5,7 @@
 //! log, or neither can serve the other.
 //!
 //! Invariant: within the log's limit in bytes, no member discards an entry that another member lacks.
-//! A member that has heard nothing, as under a leader of an older release, assumes that all are lacking.
+//! A member that has heard nothing assumes that all are lacking.
 //!
 //! Message 16 has one index: how far all members have stored the log. A leader sends it only to
 //! members that announce it in field 1 of their hello.

@@ -81,8 +81,8 @@ fn a_dispute_is_announced_stored_despite_a_failure_and_prevents_snapshots_until_
     rig.failing = None;
     rig.append(1);
     rig.run(2 * SECOND);
-    let is_announcement =
-        |it: &Message| DigestReport::of(it).is_some_and(|it| it.is_disputed && !it.asks);
+    let is_announcement = |it: &Message| DigestReport::of(it).is_some_and(|it| it.is_disputed);
+    assert!(!rig.times_sent(C, is_announcement).is_empty());
     assert_eq!(rig.times_sent(C, is_announcement), rig.times_sent(C, is_request));
     assert_eq!((rig.times("standing"), rig.times("pin")), (vec![0, 1000], vec![]));
     report(&mut rig, C, 0);

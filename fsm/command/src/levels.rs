@@ -4,7 +4,7 @@
 use crate::command::kind;
 use holdfast_consensus::capabilities::{self, OlderMember};
 
-/// The lowest number that a member can announce. Release 0.1.6 can still be pinned to it.
+/// The lowest number that a member can announce. Every release supports the types up to it.
 pub const TYPE_OF_FIRST_RELEASE: u16 = kind::KV_DELETE;
 /// The newest entry type of the oldest release that can be a peer. A member of an unknown build is assumed to have it.
 pub const TYPE_OF_OLDEST_PEER: u16 = kind::SKIP_REVISIONS;

@@ -70,7 +70,7 @@ fn alter(
     }
     let version = context.entry.id.index.0;
     if topic.partitions > before.0.partitions {
-        // This lets a leader that runs 0.1.6 notice new partitions without scanning every topic.
+        // No duty reads this row any more, but it is in the digest, so every release must write it.
         context.rows.put(&grown_key(), &row(&(), version))?;
     }
     context.rows.put(&records::key(TableId::Topics, c.name.as_bytes()), &topic)?;

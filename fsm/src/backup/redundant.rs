@@ -58,21 +58,11 @@ fn paths(disk: &impl Disk, folder: &str) -> io::Result<Vec<String>> {
 
 impl RedundantFiles {
     /// Examines a preview of a locked directory. Unless one copy verifies, only files without data are redundant.
+    /// Also returns the store if it verifies and is the only copy of the state.
     ///
     /// # Errors
     /// A folder cannot be listed.
-    pub fn of<D: Disk>(preview: Overlay<D>, group: u64) -> io::Result<Self> {
-        Self::with_only_copy(preview, group).map(|(files, _)| files)
-    }
-
-    /// Like [`Self::of`], and also returns the store if it verifies and is the only copy of the state.
-    ///
-    /// # Errors
-    /// A folder cannot be listed.
-    pub fn with_only_copy<D: Disk>(
-        preview: Overlay<D>,
-        group: u64,
-    ) -> io::Result<(Self, Option<OnlyCopy>)> {
+    pub fn of<D: Disk>(preview: Overlay<D>, group: u64) -> io::Result<(Self, Option<OnlyCopy>)> {
         let (mut reserves, mut store): (Vec<_>, Vec<_>) =
             paths(&preview, STORE_DIR)?.into_iter().partition(|path| path == BALLAST_FILE);
         let leftovers = Vec::from_iter(store.iter().filter(|path| is_leftover(path)).cloned());

@@ -91,7 +91,7 @@ impl View {
         })
     }
 
-    /// Returns the last entry that added partitions to a topic, or zero. A leader that runs 0.1.6 needs this row.
+    /// Returns the last entry that added partitions to a topic, or zero. The simulator checks this row.
     ///
     /// # Errors
     /// [`ReadError`].

@@ -157,8 +157,7 @@ impl Cluster {
         child.arg(program).args(["serve", "--name", &name, "--data-dir"]).arg(data);
         child.args(["--http-addr", &self.endpoints.of(node).to_string()]);
         child.args(["--peer-addr", &self.nodes[node].peer.to_string(), "--insecure-peers"]);
-        // A variable, because the previous release rejects the flag.
-        child.env("HOLDFAST_INSECURE_PLAINTEXT", "true");
+        child.arg("--insecure-plaintext");
         // Few, so that logs are compacted and snapshots travel within seconds.
         child.args(["--snapshot-entries", "1000"]);
         if self.setup.small_segments {

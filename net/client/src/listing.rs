@@ -83,7 +83,7 @@ impl Client {
                 let within = share.min(clock::until(deadline));
                 let why = match timeout(within, endpoint.open(&path)).await {
                     Ok(Ok(response)) => return Listing::of(response),
-                    Ok(Err(Failure::Rejected(Rejection { code, message, .. }))) => {
+                    Ok(Err(Failure::Rejected(Rejection { code, message }))) => {
                         return Err(Error::Refused { code, message });
                     }
                     Ok(Err(Failure::Unavailable(why))) => why,
@@ -146,9 +146,7 @@ impl Listing {
     /// Waits for more of the response. Returns false if it is complete.
     async fn receive(&mut self) -> Result<bool, String> {
         let Some(frame) = timeout(SILENCE, self.body.frame()).await.map_err(|_| silent())? else {
-            let why =
-                "the node runs 0.1.6, which lists only pages; upgrade it, or use `Client::keys`";
-            return self.splitter.finish()?.next.map_or(Ok(false), |_| Err(why.to_owned()));
+            return self.splitter.finish().map(|_| false);
         };
         let frame = frame.map_err(|e| format!("the connection broke: {e}"))?;
         self.rows.extend(self.splitter.feed(&frame.into_data().unwrap_or_default())?);

@@ -1,11 +1,6 @@
 //! A small HTTP client: one keep-alive connection to one endpoint. Used by the command line and
 //! by nodes that ask each other for their status.
 
-mod lean;
-
-#[doc(hidden)]
-pub use lean::LeanClient;
-
 use bytes::Bytes;
 use holdfast_client::address::BaseUrl;
 use holdfast_client::tls::{BadFile, Files, Tls};
@@ -32,7 +27,8 @@ use tokio::sync::Semaphore;
 pub const CLUSTER: &str = "holdfast-cluster";
 
 /// The size limit of a response, in bytes.
-const RESPONSE_MAX: usize = 64 << 20;
+#[doc(hidden)]
+pub const RESPONSE_MAX: usize = 64 << 20;
 /// How long a connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a closed connection's task to report its error.
@@ -128,6 +124,25 @@ fn base_url(endpoint: &str) -> Result<BaseUrl, ClientError> {
     BaseUrl::parse(endpoint).ok_or_else(|| ClientError::Endpoint(endpoint.to_owned()))
 }
 
+async fn open_stream(
+    endpoint: &str,
+    url: &BaseUrl,
+    tls: Option<&Tls>,
+) -> Result<Transport, ClientError> {
+    let unreachable = |why: String| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
+    timeout(CONNECT_TIMEOUT, Transport::connect_with(&url.at.to_string(), &url.at.host, tls))
+        .await
+        .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
+        .map_err(|error| {
+            let why = describe_error(tls, &error);
+            if is_certificate_rejected(&error) {
+                ClientError::CertificateRejected { endpoint: endpoint.to_owned(), why }
+            } else {
+                unreachable(why)
+            }
+        })
+}
+
 /// A connection to one endpoint.
 pub struct Client {
     /// The value of the `Authorization` header.
@@ -143,6 +158,17 @@ pub struct Client {
     /// Headers that are added to every request.
     headers: HeaderMap,
     tls: Option<Tls>,
+}
+
+/// A connection on which the caller speaks HTTP itself.
+#[doc(hidden)]
+pub struct RawConnection {
+    pub stream: Transport,
+    pub endpoint: String,
+    /// The value of the `Host` header.
+    pub host: String,
+    /// The path prefix that a proxy requires, or empty.
+    pub prefix: String,
 }
 
 impl Client {
@@ -165,18 +191,7 @@ impl Client {
         let unreachable =
             |why: String| ClientError::Unreachable { endpoint: endpoint.to_owned(), why };
         let tls = url.tls.then(tls).transpose().map_err(|bad| unreachable(bad.to_string()))?;
-        let connected = Transport::connect_with(&host, &url.at.host, tls.as_ref());
-        let stream = timeout(CONNECT_TIMEOUT, connected)
-            .await
-            .map_err(|_| unreachable("no connection within 2 s".to_owned()))?
-            .map_err(|error| {
-                let why = describe_error(tls.as_ref(), &error);
-                if is_certificate_rejected(&error) {
-                    ClientError::CertificateRejected { endpoint: endpoint.to_owned(), why }
-                } else {
-                    unreachable(why)
-                }
-            })?;
+        let stream = open_stream(endpoint, &url, tls.as_ref()).await?;
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(e.to_string()))?;
         let used = tls.clone();
@@ -196,6 +211,14 @@ impl Client {
             headers,
             tls,
         })
+    }
+
+    /// Replaces this connection by a raw one to the same endpoint.
+    #[doc(hidden)]
+    pub async fn into_raw(self) -> Result<RawConnection, ClientError> {
+        let Self { endpoint, host, prefix, tls, .. } = self;
+        let stream = open_stream(&endpoint, &base_url(&endpoint)?, tls.as_ref()).await?;
+        Ok(RawConnection { stream, endpoint, host, prefix })
     }
 
     /// The node's cluster id, or `None` if the server reports none. Fails if the node cannot tell yet.

@@ -441,7 +441,7 @@ fn cluster_that_leaves_loopback_is_closed_and_its_members_get_a_secret() {
         };
         single.until(|single| state(single).is_some()).await;
         let strangers = state(&single).expect("committed").strangers;
-        assert_eq!(strangers, None, "a member of release 0.1.6 keeps its clients");
+        assert_eq!(strangers, None, "nobody has decided");
         assert!(single.node.sign_request(&Method::GET, "/v1/status").await.is_some());
         let stranger = Origin { address: Some([192, 0, 2, 1].into()), is_local: false };
         let nothing = PresentedCredentials::Nothing;

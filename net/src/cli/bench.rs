@@ -5,6 +5,7 @@
 //! exact even if some outcomes are unknown.
 
 mod http;
+mod lean;
 mod pipelined;
 mod requests;
 mod worker;

@@ -281,7 +281,7 @@ fn retention(text: &str) -> Result<u64, String> {
     })
 }
 
-/// The query parameter for the level of a read. It is always sent, because the default of 0.1.6 is a local read.
+/// The query parameter for the level of a read.
 pub(super) fn level(read: &ReadArgs, joint: char) -> String {
     match read.max_age {
         Some(age) => format!("{joint}max_age_ms={age}"),

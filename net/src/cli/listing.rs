@@ -8,9 +8,8 @@ use super::data::{ReadArgs, level};
 use super::show::{Columns, table};
 use super::{ClientArgs, Failure, print_line, print_parts};
 use holdfast_client::listing::{Splitter, Summary};
-use holdfast_node::client::escape;
 use serde_json::Value;
-use std::io::{self, BufReader, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Seek, Write};
 use tempfile::SpooledTempFile;
 
 /// More bytes of rows than this are stored in a temporary file.
@@ -20,8 +19,6 @@ const IN_MEMORY_MAX: usize = 4 << 20;
 pub(super) struct Spool {
     /// One JSON value after another.
     rows: SpooledTempFile,
-    /// The length of the rows from complete responses.
-    complete: u64,
     splitter: Splitter,
 }
 
@@ -29,18 +26,13 @@ impl Spool {
     /// Begins a response, and discards the rows of one that was cut short.
     pub(super) fn begin(&mut self) -> Result<(), Failure> {
         self.splitter = Splitter::default();
-        self.rows.set_len(self.complete).map_err(unstored)?;
-        self.rows.seek(SeekFrom::Start(self.complete)).map(drop).map_err(unstored)
+        self.rows.set_len(0).map_err(unstored)?;
+        self.rows.rewind().map_err(unstored)
     }
 
     pub(super) fn take(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let rows = self.splitter.feed(bytes).map_err(unexpected)?;
         self.rows.write_all(&rows.concat()).map_err(unstored)
-    }
-
-    fn finish(&mut self) -> Result<Summary, Failure> {
-        self.complete = self.rows.stream_position().map_err(unstored)?;
-        self.splitter.finish().map_err(unexpected)
     }
 }
 
@@ -83,27 +75,12 @@ impl Listing {
         read: &ReadArgs,
         path: &str,
     ) -> Result<Self, Failure> {
-        let whole = format!("{path}{}", level(read, if path.contains('?') { '&' } else { '?' }));
+        let path = format!("{path}{}", level(read, if path.contains('?') { '&' } else { '?' }));
         let rows = SpooledTempFile::new(IN_MEMORY_MAX);
-        let mut spool = Spool { rows, complete: 0, splitter: Splitter::default() };
-        let mut path = whole.clone();
-        let mut first_applied = None;
-        loop {
-            expect_success(ask_listing(client, &path, &mut spool).await?)?;
-            let Summary { applied, next, next_hex } = spool.finish()?;
-            // A node of 0.1.6 responds in pages. They show one state only if nothing was written between them.
-            if *first_applied.get_or_insert(applied) != applied {
-                return Err(Failure::environment(
-                    "the state changed between two pages of the listing, because a node runs 0.1.6; repeat the \
-                     command, or give the --endpoint of an upgraded node",
-                ));
-            }
-            path = match (next_hex, next) {
-                (Some(hex), _) => format!("{whole}&after_hex={}", escape(&hex)),
-                (None, Some(next)) => format!("{whole}&after={}", escape(&next)),
-                (None, None) => return Ok(Self { rows: spool.rows, applied }),
-            };
-        }
+        let mut spool = Spool { rows, splitter: Splitter::default() };
+        expect_success(ask_listing(client, &path, &mut spool).await?)?;
+        let Summary { applied } = spool.splitter.finish().map_err(unexpected)?;
+        Ok(Self { rows: spool.rows, applied })
     }
 
     /// Reads the rows from the start.

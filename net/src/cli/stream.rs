@@ -241,8 +241,7 @@ pub(super) async fn stream(command: StreamCommand) -> Result<(), Failure> {
             (of.client, answer, format!("deleted stream {}", of.name))
         }
         StreamCommand::Ack { of, consumer, through, rewind, history } => {
-            let answer =
-                events::acknowledge(&of, &consumer, through, rewind, history.as_deref()).await?;
+            let answer = of.acknowledge(&consumer, through, rewind, history.as_deref()).await?;
             let stands = answer.json()["through"].clone();
             let hint = if stands == through { "" } else { "; only --rewind takes it back" };
             (of.client, answer, format!("{consumer} is done through version {stands}{hint}"))

@@ -1,9 +1,6 @@
 //! `holdfast cert create`, and the TLS that addresses beyond loopback require.
 
-use crate::common::{
-    Cluster, binary, command, done, eventually, fed, holdfast, stderr, stdout, text,
-};
-use crate::released::Release::R299a92fb;
+use crate::common::{Cluster, binary, done, eventually, fed, holdfast, stderr, stdout, text};
 use crate::tls::{Authority, alone, at, write};
 use holdfast_client::{Client, Options};
 use holdfast_net::config::{MemberEntry, Settings};
@@ -167,19 +164,16 @@ async fn an_embedded_node_needs_tls_beyond_loopback() {
     assert!(error.contains("insecure_plaintext"), "{error}");
 }
 
-/// The changelog's upgrade step, which must also work before the upgrade and after a rollback.
 #[test]
-fn both_releases_accept_a_plaintext_cluster_with_the_variable() {
-    let Some(released) = R299a92fb.program() else { return };
+fn a_plaintext_cluster_is_accepted_with_the_variable() {
     let dir = tempfile::tempdir().expect("a directory");
     let token = dir.path().join("token");
     write(&token, &"7".repeat(32));
-    for mut program in [command(&released), binary()] {
-        program.args(["config", "check", "--name", "n1", "--data-dir", "/data"]);
-        program.args(["--http-addr", "10.0.0.1:7600", "--peer-token-file", text(&token)]);
-        program.args(["--initial-members", "n1=10.0.0.1:7700,n2=10.0.0.2:7700"]);
-        done(&program.env("HOLDFAST_INSECURE_PLAINTEXT", "true").output().expect("it runs"));
-    }
+    let mut program = binary();
+    program.args(["config", "check", "--name", "n1", "--data-dir", "/data"]);
+    program.args(["--http-addr", "10.0.0.1:7600", "--peer-token-file", text(&token)]);
+    program.args(["--initial-members", "n1=10.0.0.1:7700,n2=10.0.0.2:7700"]);
+    done(&program.env("HOLDFAST_INSECURE_PLAINTEXT", "true").output().expect("it runs"));
 }
 
 #[tokio::test]

@@ -1,27 +1,20 @@
-//! The previous release stores the revision history in rows, and this build stores it in chunks. Clients and peers see
-//! no difference, but the release cannot open a store with chunks, so a downgrade has to rebuild it.
+//! The previous release and this build serve the same revision history, also after a rollback. A history that 0.1.6 has
+//! stored in rows is still trimmed.
 
 use crate::common::history::{self, base64, call, parsed};
 use crate::common::{
-    Cluster, PATIENCE, Process, address, binary, command, contents, done, eventually, get_json,
-    http, parse_json, send_raw, serve, single_command, text, until_ok, wait_not_ready, wait_ready,
+    Cluster, PATIENCE, Process, address, binary, command, eventually, get_json, http, parse_json,
+    send_raw, serve, single_command, until_ok, wait_ready,
 };
 use crate::mixed::Version::{Released, Today};
 use crate::mixed::{INSTALLED, Mixed};
-use crate::released::Release::R299a92fb;
-use crate::released_partitions::{assert_record, partition};
+use crate::released::Release::{R299a92fb, R1440af85};
 use serde_json::{Value, json};
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::ops::RangeInclusive;
 use std::path::Path;
 
 const ALL: [u16; 3] = [0, 1, 2];
-
-/// Three voters of this build with snapshots on demand, or `None` if the release's binary is missing.
-fn form(dir: &Path) -> Option<Mixed> {
-    Some(Mixed::form(Cluster::on_demand(dir), R299a92fb.program()?, [Today; 3]))
-}
 
 /// Writes a history that has every kind of change, and values both smaller and larger than a chunk. Returns its
 /// revisions. The last one is a single put.
@@ -156,7 +149,7 @@ fn receive_snapshot(mixed: &mut Mixed, node: u16) {
 #[test]
 fn both_releases_serve_the_same_history_across_trims_snapshots_and_an_upgrade() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = R299a92fb.program() else { return };
+    let Some(program) = R1440af85.program() else { return };
     let mut mixed = Mixed::form(Cluster::over(dir.path()), program, [Released, Released, Today]);
     let port = mixed.trio.port;
     history::enable(port);
@@ -171,7 +164,6 @@ fn both_releases_serve_the_same_history_across_trims_snapshots_and_an_upgrade() 
     receive_snapshot(&mut mixed, 2);
     agreed(&mixed, &ALL, &(floor..=*old.end()));
 
-    // From here on, n2 has the old changes in rows and the new ones in chunks.
     mixed.replace(1, Today);
     let new = write(port + 1);
     let floor = floor + 4;
@@ -182,7 +174,7 @@ fn both_releases_serve_the_same_history_across_trims_snapshots_and_an_upgrade() 
     receive_snapshot(&mut mixed, 0);
     agreed(&mixed, &ALL, &(floor..=*new.end()));
 
-    // This trim removes the last rows of n2, and its first chunks.
+    // This trim removes the last changes that the release has stored on n2.
     let floor = new.start() + 8;
     trim(port, floor);
     mixed.replace(1, Today);
@@ -190,177 +182,29 @@ fn both_releases_serve_the_same_history_across_trims_snapshots_and_an_upgrade() 
     mixed.trio.stop_all();
 }
 
-/// A cluster of this build with a history, a stream and a partition on n1.
-struct Upgraded {
-    mixed: Mixed,
-    revisions: RangeInclusive<u64>,
-    past: Past,
-}
-
-impl Upgraded {
-    fn form(dir: &Path) -> Option<Self> {
-        let mixed = form(dir)?;
-        let trio = &mixed.trio;
-        history::enable(trio.port);
-        trio.must(&["stream", "create", "events", "--timeout", "60"]);
-        trio.must(&["stream", "append", "events", "kept", "--timeout", "60"]);
-        trio.must(&["topic", "create", "orders", "--partitions", "1", "--timeout", "60"]);
-        let orders = eventually("n1 has the partition", || partition(&trio.data(0), "orders"));
-        fs::write(orders.join("records"), "of orders\n").expect("written");
-        let revisions = write(trio.port);
-        let past = Past::read(trio.port, &revisions);
-        compact_logs(&mixed);
-        Some(Self { mixed, revisions, past })
-    }
-
-    /// Asserts that these nodes have everything, and accept a write.
-    #[track_caller]
-    fn assert_intact(&self, nodes: &[u16]) {
-        let trio = &self.mixed.trio;
-        assert!(agreed(&self.mixed, nodes, &self.revisions) == self.past, "the past has changed");
-        for &node in nodes {
-            let read = trio.run_at(node, &["stream", "read", "events", "--timeout", "60"]);
-            assert_eq!(done(&read), "kept");
-        }
-        assert_record(&trio.data(0), "orders");
-        history::put(trio.port, "written", "later");
-    }
-
-    fn remove(&mut self, node: u16) {
-        self.mixed.trio.cluster(0, &["leave", &Cluster::name(node)]);
-        self.mixed.trio.has_left(node);
-    }
-
-    /// Undoes [`Mixed::move_store_aside`], and keeps any store that the release has created.
-    fn put_store_back(&self, node: u16) {
-        let data = self.mixed.trio.data(node);
-        if data.join("store").exists() {
-            fs::rename(data.join("store"), data.with_extension("released")).expect("moved");
-        }
-        fs::rename(data.with_extension("store"), data.join("store")).expect("moved");
-    }
-
-    /// Starts the release on a node, and returns the output with which it refuses to start.
-    fn refusal(&mut self, node: u16) -> String {
-        let released = self.mixed.command(Released);
-        self.mixed.trio.start(node, released, &[]);
-        let mut process = self.mixed.trio.nodes[usize::from(node)].take().expect("it was started");
-        assert_eq!(process.ended(), Some(3), "{}", process.text());
-        process.text()
-    }
-}
-
 #[test]
-fn the_release_rejects_a_store_with_history_and_rebuilds_it_on_each_member_in_turn() {
+fn the_release_opens_the_stores_of_this_build() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut cluster) = Upgraded::form(dir.path()) else { return };
-    cluster.mixed.trio.stop(0);
-    let before = contents(&cluster.mixed.trio.data(0));
-    let refusal = cluster.refusal(0);
-    assert!(refusal.contains("written in format 3"), "{refusal}");
-    assert!(contents(&cluster.mixed.trio.data(0)) == before, "the release has changed a file");
-    cluster.mixed.start(0);
-
-    ALL.into_iter().for_each(|node| cluster.mixed.roll_back(node));
-    cluster.assert_intact(&ALL);
-
-    ALL.into_iter().for_each(|node| cluster.mixed.replace(node, Today));
-    cluster.assert_intact(&ALL);
-    cluster.mixed.trio.stop_all();
-}
-
-#[test]
-fn a_downgrade_of_all_members_at_once_is_undone_by_putting_their_stores_back() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut cluster) = Upgraded::form(dir.path()) else { return };
-    cluster.mixed.trio.stop_all();
-    for node in ALL {
-        cluster.mixed.move_store_aside(node);
-        let released = cluster.mixed.command(Released);
-        cluster.mixed.trio.start(node, released, &[]);
-    }
-    for node in ALL {
-        wait_not_ready(cluster.mixed.trio.port + node, &["waits for a snapshot"]);
-    }
-    cluster.mixed.trio.stop_all();
-
-    ALL.into_iter().for_each(|node| cluster.put_store_back(node));
-    cluster.mixed.trio.start_all();
-    cluster.mixed.trio.all_ready();
-    cluster.assert_intact(&ALL);
-    cluster.mixed.trio.stop_all();
-}
-
-#[test]
-fn two_voters_are_downgraded_in_turn() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut cluster) = Upgraded::form(dir.path()) else { return };
-    cluster.remove(2);
-    cluster.mixed.roll_back(0);
-    cluster.mixed.roll_back(1);
-    cluster.assert_intact(&[0, 1]);
-}
-
-/// The only voter of a cluster that had three, once it has written its standing snapshot.
-fn shrunk_to_one(dir: &Path) -> Option<Upgraded> {
-    let mut cluster = Upgraded::form(dir)?;
-    cluster.remove(2);
-    cluster.remove(1);
-    eventually("n1 has a snapshot", || {
-        let files = contents(&cluster.mixed.trio.data(0).join("snap"));
-        files.keys().any(|file| file.extension().is_some_and(|it| it == "snap")).then_some(())
-    });
-    Some(cluster)
-}
-
-#[test]
-fn a_single_voter_is_downgraded_from_its_standing_snapshot() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut cluster) = shrunk_to_one(dir.path()) else { return };
-    cluster.mixed.roll_back(0);
-    cluster.assert_intact(&[0]);
-}
-
-#[test]
-fn a_single_voter_without_a_snapshot_keeps_its_store_and_is_downgraded_by_a_restore() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut cluster) = shrunk_to_one(dir.path()) else { return };
-    let data = cluster.mixed.trio.data(0);
-    cluster.mixed.trio.stop(0);
-    // This is the directory of a member that has stopped before its first standing snapshot.
-    fs::remove_dir_all(data.join("snap")).expect("removed");
-    cluster.mixed.move_store_aside(0);
-    let refusal = cluster.refusal(0);
-    assert!(refusal.contains("no verified snapshot covers the gap"), "{refusal}");
-    cluster.put_store_back(0);
-
-    let image = dir.path().join("image");
-    let config = data.with_extension("toml");
-    let run = |version, args: &[&str]| {
-        done(&cluster.mixed.command(version).args(args).output().expect("it runs"))
-    };
-    run(Today, &["export", text(&image), "--data-dir", text(&data)]);
-    run(Today, &["recover", text(&data), "--set-aside"]);
-    run(Released, &["restore", text(&image), "--config", text(&config), "--members", "n1"]);
-    cluster.mixed.versions[0] = Released;
-    cluster.mixed.start(0);
-    cluster.assert_intact(&[0]);
-}
-
-#[test]
-fn the_release_opens_a_store_without_history() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let Some(mut mixed) = form(dir.path()) else { return };
-    mixed.trio.must(&["kv", "put", "before", "kept", "--timeout", "60"]);
+    let Some(program) = R1440af85.program() else { return };
+    let mut mixed = Mixed::form(Cluster::on_demand(dir.path()), program, [Today; 3]);
+    let port = mixed.trio.port;
+    history::enable(port);
+    mixed.trio.must(&["stream", "create", "events", "--timeout", "60"]);
+    mixed.trio.must(&["stream", "append", "events", "kept", "--timeout", "60"]);
+    let revisions = write(port);
+    let past = Past::read(port, &revisions);
     compact_logs(&mixed);
-    // The nodes have no snapshot, so the value can come only from a store that this build has written.
+
+    // The nodes have no snapshot, so the state can come only from a store that this build has written.
     mixed.trio.stop_all();
     for node in ALL {
         let released = mixed.command(Released);
         mixed.trio.start(node, released, &[]);
     }
     mixed.trio.all_ready();
-    assert_eq!(mixed.trio.must(&["kv", "get", "before", "--timeout", "60"]).trim(), "kept");
+    assert!(agreed(&mixed, &ALL, &revisions) == past, "the past has changed");
+    assert_eq!(mixed.trio.must(&["stream", "read", "events", "--timeout", "60"]).trim(), "kept");
+    history::put(port, "written", "later");
     mixed.trio.stop_all();
 }
 
@@ -377,7 +221,7 @@ fn put_large(port: u16, key: &str) -> bool {
     status == 200
 }
 
-/// Lets `fill` write to a single node of the release, and then upgrades it. Asserts that it still serves its history.
+/// Lets `fill` write to a single node of 0.1.6, and then upgrades it. Asserts that it still serves its history.
 fn upgraded_after(data: &Path, fill: impl FnOnce(u16)) -> Option<(Process, u16)> {
     let (released, port) = single_command(command(&R299a92fb.program()?), data, SMALLEST_BUDGET);
     let mut node = Process::start(released);
@@ -417,7 +261,7 @@ fn overwrite_until_compacted(port: u16, revision: u64) {
 }
 
 #[test]
-fn a_history_that_the_release_has_filled_to_its_share_of_the_disk_is_trimmed_after_the_upgrade() {
+fn a_history_that_0_1_6_has_filled_to_its_share_of_the_disk_is_trimmed_after_the_upgrade() {
     let dir = tempfile::tempdir().expect("a directory");
     let fill = |port| overwrite_until_compacted(port, history::put(port, "small", "first"));
     let Some((mut node, port)) = upgraded_after(dir.path(), fill) else { return };
@@ -448,7 +292,7 @@ fn fill_to_quota(port: u16, prefix: &str) {
 }
 
 #[test]
-fn a_store_that_the_release_has_filled_to_its_quota_accepts_deletes_after_the_upgrade() {
+fn a_store_that_0_1_6_has_filled_to_its_quota_accepts_deletes_after_the_upgrade() {
     let dir = tempfile::tempdir().expect("a directory");
     let fill = |port| fill_to_quota(port, "large");
     let Some((mut node, port)) = upgraded_after(dir.path(), fill) else { return };

@@ -12,10 +12,6 @@ const ROW_DEPTH: usize = 3;
 pub struct Summary {
     /// The index of the state that was read.
     pub applied: u64,
-    /// The end of the page, if more rows follow. Only 0.1.6 sends a page without being asked for one.
-    pub next: Option<String>,
-    /// The exact bytes of `next`, if they are not UTF-8.
-    pub next_hex: Option<String>,
 }
 
 /// Holds at most one row.
@@ -82,7 +78,7 @@ mod tests {
     const ROWS: [&str; 2] = [r#"{"key":"}]\",{\\"}"#, r#"{"key":"b","in":[{"a":[1,2]}]}"#];
 
     fn document() -> String {
-        format!(r#"{{"applied":7,"keys":[{}, {}],"next":"[,"}}"#, ROWS[0], ROWS[1])
+        format!(r#"{{"applied":7,"keys":[{}, {}],"other":"[,"}}"#, ROWS[0], ROWS[1])
     }
 
     #[test]
@@ -93,8 +89,7 @@ mod tests {
             let (start, end) = document.as_bytes().split_at(split);
             let rows = [start, end].map(|part| splitter.feed(part).expect("valid")).concat();
             assert_eq!(rows, ROWS.map(str::as_bytes), "split at {split}");
-            let summary = Summary { applied: 7, next: Some("[,".to_owned()), next_hex: None };
-            assert_eq!(splitter.finish(), Ok(summary));
+            assert_eq!(splitter.finish(), Ok(Summary { applied: 7 }));
         }
     }
 

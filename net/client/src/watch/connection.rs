@@ -64,8 +64,6 @@ pub(crate) enum Failure {
 pub(crate) struct Rejection {
     pub(crate) code: String,
     pub(crate) message: String,
-    /// With `compacted`: a position in the history of the node.
-    pub(super) position: Option<String>,
 }
 
 /// A watch that a node has accepted.
@@ -187,11 +185,11 @@ async fn rejection(response: Response<Incoming>) -> Failure {
     let status = response.status();
     let body = Limited::new(response.into_body(), ERROR_MAX).collect().await;
     let rejection = body.ok().and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
-    // A node without this route is an older one; the others may be newer.
+    // A 404 may come from a proxy or another server, so the other endpoints are still worth a try.
     let is_transient = status.is_server_error()
         || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::NOT_FOUND);
     match rejection {
-        Some(Rejection { code, message, .. }) if is_transient => {
+        Some(Rejection { code, message }) if is_transient => {
             Failure::Unavailable(format!("{code}: {message}"))
         }
         Some(rejection) => Failure::Rejected(rejection),

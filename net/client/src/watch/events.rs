@@ -17,11 +17,10 @@ pub(super) enum Message {
     Ended { code: String, message: String },
 }
 
-/// The `data` of any event. Older nodes send no `position`, `partial` or `code`.
+/// The `data` of any event.
 #[derive(Deserialize)]
 struct Data {
-    index: u64,
-    position: Option<String>,
+    position: String,
     #[serde(default)]
     changes: Vec<Changed>,
     #[serde(default)]
@@ -80,10 +79,7 @@ fn parse(event: &str) -> Result<Option<Message>, String> {
         return Ok(None);
     }
     let data: Data = serde_json::from_str(json).map_err(|e| e.to_string())?;
-    let position = match data.position {
-        Some(text) => text.parse::<Position>().map_err(|e| e.to_string())?,
-        None => Position::from(data.index),
-    };
+    let position = data.position.parse::<Position>().map_err(|e| e.to_string())?;
     Ok(Some(match name {
         None => {
             let changes = data.changes.into_iter().map(change).collect::<Option<_>>();
@@ -118,7 +114,7 @@ mod tests {
     fn events_parse_at_any_split_point() {
         let json = r#"{"changes":[{"put":{"key":"a","value_hex":"ff00"}}],"index":7,"position":"7-00000000000000ff"}"#;
         let all = format!(
-            "event: progress\nid: 6\ndata: {{\"index\":6}}\n\n: comment\n\nevent: newer\ndata: 1\n\n\
+            "event: progress\nid: 6\ndata: {{\"position\":\"6\"}}\n\n: comment\n\nevent: newer\ndata: 1\n\n\
              id: 7\ndata: {json}\n\nid: 8\ndata: {{\"changes\":["
         );
         let put = Change::Put { key: "a".into(), value: Bytes::from_static(b"\xff\0") };

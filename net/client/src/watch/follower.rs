@@ -80,12 +80,13 @@ impl Follower {
 
     async fn receive(&mut self, connection: &mut Connection) -> Result<Update, Error> {
         let why = match connection.message().await {
-            Ok(Message::Changed(mut event)) => {
-                event.position = self.advance(event.position)?;
+            Ok(Message::Changed(event)) => {
+                self.position = Some(event.position);
                 return Ok(Update::Changed(event));
             }
             Ok(Message::Progress { position, .. }) => {
-                return self.advance(position).map(Update::Progress);
+                self.position = Some(position);
+                return Ok(Update::Progress(position));
             }
             // Reconnecting could succeed with fewer rights, and would then leave changes out.
             Ok(Message::Ended { code, message }) if code == "forbidden" => {
@@ -96,30 +97,11 @@ impl Follower {
         Ok(Update::Reconnecting(format!("{}: {why}", self.endpoints[self.current])))
     }
 
-    /// Moves to a position that a node reported. The known history is kept if the node is too old to name one.
-    fn advance(&mut self, to: Position) -> Result<Position, Error> {
-        self.check_history(to)?;
-        let history = to.history.or(self.position.and_then(|known| known.history));
-        Ok(*self.position.insert(Position { history, ..to }))
-    }
-
-    /// The client compares histories itself, because older nodes reject a request that names one.
-    fn check_history(&self, theirs: Position) -> Result<(), Error> {
-        let Some(ours) = self.position.filter(|ours| !ours.shares_history(theirs)) else {
-            return Ok(());
-        };
-        let message = format!(
-            "position {ours} is not in the history of {}: the cluster was recovered or imported, or this is another \
-             cluster; list the keys again and start a new watch",
-            self.endpoints[self.current]
-        );
-        Err(Error::Refused { code: "history_changed".to_owned(), message })
-    }
-
     /// Tries the endpoints in turn until one accepts the watch.
     pub(super) async fn connect(&mut self) -> Result<Connection, Error> {
-        let from = self.position.map(|seen| format!("&from={}", seen.index.saturating_add(1)));
-        let query = format!("only=keys&prefix={}{}", self.prefix, from.unwrap_or_default());
+        // A node rejects a position from another history.
+        let after = self.position.map(|seen| format!("&after={seen}"));
+        let query = format!("only=keys&prefix={}{}", self.prefix, after.unwrap_or_default());
         let count = self.endpoints.len();
         // Every endpoint gets its turn, however short the timeout is.
         let stagger = STAGGER.min(self.timeout / u32::try_from(count).unwrap_or(u32::MAX));
@@ -150,15 +132,13 @@ impl Follower {
         Err(self.final_error(failures))
     }
 
-    fn adopt(&mut self, mut connection: Connection) -> Result<Connection, Error> {
-        // A node that names no history is also too old to report partial rights.
-        let is_complete = !connection.partial && connection.position.history.is_some();
-        connection.position = self.advance(connection.position)?;
+    fn adopt(&mut self, connection: Connection) -> Result<Connection, Error> {
         if self.complete && connection.partial {
             let message = "the user may no longer read all watched keys".to_owned();
             return Err(Error::Refused { code: "forbidden".to_owned(), message });
         }
-        self.complete |= is_complete;
+        self.complete |= !connection.partial;
+        self.position = Some(connection.position);
         Ok(connection)
     }
 
@@ -166,10 +146,7 @@ impl Follower {
     fn record(&self, failure: Failure, failures: &mut Failures) -> Result<(), Error> {
         match failure {
             Failure::Unavailable(why) => failures.unavailable.insert(self.current, why),
-            Failure::Rejected(Rejection { code, message, position }) => {
-                if let Some(theirs) = position.and_then(|text| text.parse().ok()) {
-                    self.check_history(theirs)?;
-                }
+            Failure::Rejected(Rejection { code, message }) => {
                 if code != "compacted" {
                     return Err(Error::Refused { code, message });
                 }

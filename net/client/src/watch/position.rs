@@ -12,7 +12,7 @@ use std::str::FromStr;
 pub struct Position {
     /// The index of the last entry that was seen.
     pub index: u64,
-    /// Identifies the history. `None` for a bare index, and for events of a node that is too old to report it.
+    /// Identifies the history. `None` for a bare index.
     pub history: Option<u64>,
 }
 

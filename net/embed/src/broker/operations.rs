@@ -171,10 +171,6 @@ impl Node {
                     }
                     // The timeout also limits the barrier and the relay, so the next request gets all the remaining time.
                     Err(why) if why.kind == Kind::Unavailable && was_cut_short => is_slow = true,
-                    // A leader that runs 0.1.6 knows `recorded` only for a change of members.
-                    Err(why) if why.kind == Kind::Invalid && continues => {
-                        is_recorded.store(false, Ordering::Relaxed);
-                    }
                     result => return result,
                 }
             }

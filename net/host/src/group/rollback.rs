@@ -22,15 +22,9 @@ impl HeardLogs {
     pub(super) async fn collect(&mut self, host: &HostCore, group: u64) {
         for (name, introduction) in host.peers.introductions(host.settings.election_timeout()).await
         {
-            let log = match introduction.group_logs {
-                // An empty log is that of a successor, which knows nothing of what the voter had.
-                Some(logs) => {
-                    let log = logs.into_iter().find(|(of, _)| *of == group).map(|(_, log)| log);
-                    log.filter(|log| log.last != LogId::default())
-                }
-                // A node of the previous release has only its peer records.
-                None => Some(VoteFloor::default()),
-            };
+            let log = introduction.group_logs.into_iter().find(|(of, _)| *of == group);
+            // An empty log is that of a successor, which knows nothing of what the voter had.
+            let log = log.map(|(_, log)| log).filter(|log| log.last != LogId::default());
             self.0.extend(log.map(|log| (name, log)));
         }
     }

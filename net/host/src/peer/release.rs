@@ -8,7 +8,7 @@ use holdfast_consensus::handshake::Hello;
 use semver::Version;
 
 /// The previous release. Each release raises this, and deletes the code that only older peers have needed.
-pub(super) const OLDEST_PEER: Version = Version::new(0, 1, 6);
+pub(super) const OLDEST_PEER: Version = Version::new(0, 2, 0);
 
 /// Checks the version in a hello, because the releases before `OLDEST_PEER` announce the same capabilities as it does.
 /// A later release is accepted, and decides for itself whether this one is too old.
@@ -35,12 +35,13 @@ mod tests {
     fn only_the_previous_release_and_later_ones_are_accepted() {
         let cases = [
             ("0.1.0", false),
-            ("0.1.5", false),
-            ("0.1.5+0a1b2c3d.00000000000000ff", false),
+            ("0.1.6", false),
+            ("0.1.6+0a1b2c3d.00000000000000ff", false),
+            ("0.1.10", false),
             ("", false),
-            ("0.1.6", true),
-            ("0.1.6+0a1b2c3d.00000000000000ff", true),
-            ("0.1.10", true),
+            ("0.2.0", true),
+            ("0.2.0+0a1b2c3d.00000000000000ff", true),
+            ("0.10.0", true),
             (env!("CARGO_PKG_VERSION"), true),
             ("1.0.0-rc.1", true),
         ];

@@ -133,11 +133,6 @@ impl Grant {
     /// Full access to everything.
     pub const ALL: Self = Self { access: Access::Admin, scope: Scope::Cluster };
 
-    /// True for a grant on streams, which older builds cannot parse.
-    pub const fn is_of_streams(&self) -> bool {
-        matches!(self.scope, Scope::Streams(_))
-    }
-
     /// True if it gives this access to at least one key.
     pub fn allows_some_key(&self, access: Access) -> bool {
         *self == Self::ALL || (self.access >= access && matches!(self.scope, Scope::Keys(_)))

@@ -58,7 +58,7 @@ pub enum Strangers {
 pub struct State {
     /// User ids by name. A new user with the same name has another id, and is not an administrator.
     pub administrators: BTreeMap<String, String>,
-    /// `None` if nobody has decided. The cluster is then closed, but a member of release 0.1.6 stays open.
+    /// `None` if nobody has decided. The cluster is then closed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strangers: Option<Strangers>,
     /// The secret with which members authenticate each other if there is no peer token. It is
@@ -150,8 +150,8 @@ pub struct Token {
     pub expires_ms: Option<u64>,
     #[serde(default)]
     pub note: String,
-    /// The [id](User::password_id) of the password that was exchanged for this token, if it is a login. Release 0.1.6
-    /// neither writes nor reads it.
+    /// The [id](User::password_id) of the password that was exchanged for this token, if it is a login. A login from
+    /// before release 0.2.0 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_id: Option<String>,
 }
@@ -234,7 +234,6 @@ mod tests {
         assert_eq!((role.grants.len(), role.known().count()), (2, 1));
     }
 
-    /// Release 0.1.6 reads a missing field as `allowed`, and cannot read `null`.
     #[test]
     fn an_undecided_record_is_closed_and_names_no_policy() {
         let state = State::first(None, "s".into());

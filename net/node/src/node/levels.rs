@@ -189,7 +189,7 @@ mod tests {
         };
         assert_eq!(level(None).newest, TYPE_OF_OLDEST_PEER);
         assert!(level(None).describe().starts_with("n2 (version unknown"));
-        assert_eq!(level(Some(("0.1.3", 1025))).newest, TYPE_OF_OLDEST_PEER);
-        assert_eq!(level(Some(("0.1.6", 1025))).newest, 1025);
+        assert_eq!(level(Some(("0.1.6", 1025))).newest, TYPE_OF_OLDEST_PEER);
+        assert_eq!(level(Some(("0.2.0", 1025))).newest, 1025);
     }
 }

@@ -1,7 +1,7 @@
 //! Commits the first access record of a cluster.
 //!
-//! A cluster is closed without one. The record is for members of release 0.1.6, which are open until they read it, and
-//! for members without a peer token, which authenticate each other with its secret.
+//! A cluster is closed without one. The record is for members without a peer token, which authenticate each other
+//! with its secret.
 
 use super::Node;
 use crate::auth::records::{STATE_KEY, State, Strangers};
@@ -29,7 +29,7 @@ pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
 
 /// Gives members without a peer token their secret, in a cluster that was upgraded, restored or moved off loopback.
 ///
-/// The record names no policy, so that upgrading one member does not lock out the clients of the others.
+/// The record names no policy, because nobody has decided on one.
 pub(crate) async fn provide_secret(node: &Node, within: Duration) {
     let config = node.config();
     if config.token.is_none() && is_reachable(config) {

@@ -41,7 +41,7 @@ impl Redundant {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 folder => folder?,
             };
-            let (found, only_copy) = RedundantFiles::with_only_copy(preview(&folder)?, group)?;
+            let (found, only_copy) = RedundantFiles::of(preview(&folder)?, group)?;
             let paths = |paths: Vec<String>| paths.into_iter().map(|path| prefix.clone() + &path);
             all.reserves.extend(paths(found.reserves));
             all.stores.extend(paths(found.store));

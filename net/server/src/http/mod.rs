@@ -46,13 +46,6 @@ use crate::error::BODY_MAX;
 #[doc(hidden)]
 pub use alter::changed;
 #[doc(hidden)]
-pub use holdfast_service::keys::asks_for_reserved;
-pub use holdfast_service::report::{ClusterStatus, LocalStatus, MemberStatus, PeerView};
-#[doc(hidden)]
-pub use once::IDEMPOTENCY_KEY;
-#[doc(hidden)]
-pub use probes::RETRIES;
-
 use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::{Next, from_fn};
 use axum::response::{AppendHeaders, IntoResponse};
@@ -62,7 +55,12 @@ use holdfast_fsm::rules::Rule;
 #[doc(hidden)]
 pub use holdfast_node::hex::{hex, unhex};
 use holdfast_node::node::Node;
+#[doc(hidden)]
+pub use holdfast_service::keys::asks_for_reserved;
+pub use holdfast_service::report::{ClusterStatus, LocalStatus, MemberStatus, PeerView};
 use holdfast_service::{Age, Consistency, Read, Service};
+#[doc(hidden)]
+pub use once::IDEMPOTENCY_KEY;
 use std::sync::Arc;
 
 /// The header with the applied index of the state that a response was read from.

@@ -8,9 +8,8 @@ use holdfast_node::client::CLUSTER;
 use holdfast_node::condition::{Admission, IMPAIRED};
 use holdfast_service::Service;
 
-/// The header that advertises how a write can be retried safely. An older node would execute it
-/// twice.
-pub const RETRIES: &str = "holdfast-retries";
+/// The command line of 0.2.0 retries a write only at a node that sends this header.
+const RETRIES: &str = "holdfast-retries";
 
 /// Process-local: a node without a quorum is alive, and restarting it would not help.
 pub(super) async fn live(State(service): State<Service>) -> impl IntoResponse {

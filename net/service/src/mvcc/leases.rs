@@ -11,7 +11,7 @@ use holdfast_consensus::Micros;
 use holdfast_env::clock::random_u64;
 use holdfast_fsm::{ReadError, View};
 use holdfast_node::auth::grants::{Access, Subject};
-use holdfast_node::error::{Error, Kind};
+use holdfast_node::error::Error;
 use holdfast_node::store::{open_view, reading};
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,8 +165,6 @@ impl Service {
             match result {
                 Ok(_)
                 | Err(Failure::Rejected(Rejection::LeaseNotDue | Rejection::LeaseNotFound)) => {}
-                // A leader that runs 0.1.2 rejects expiry on a full disk, but accepts the renewals of the other leases.
-                Err(Failure::Service(why)) if matches!(why.kind, Kind::DiskFull) => {}
                 Err(why) => return Err(why),
             }
         }

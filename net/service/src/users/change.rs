@@ -295,7 +295,7 @@ async fn change_user(node: &Node, name: &str, change: impl Fn(&mut User)) -> Res
     Err(Error::busy())
 }
 
-/// Sets a password, which ends the user's logins. Members of release 0.1.6 accept them until they are removed.
+/// Sets a password, which ends the user's logins.
 pub(crate) async fn set_password(
     node: &Node,
     name: &str,

@@ -1,11 +1,12 @@
 //! Load over HTTP: each client has a connection of its own.
 
 use super::Shared;
+use super::lean::LeanClient;
 use super::requests::{Fate, Request};
 use crate::cli::ask::describe;
 use crate::cli::failover::{HEAD_START, race};
 use bytes::Bytes;
-use holdfast_node::client::{Answer, ClientError, LeanClient};
+use holdfast_node::client::{Answer, ClientError};
 use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -33,7 +34,7 @@ impl Caller {
         order.rotate_left(self.turn % shared.endpoints.len());
         let live = race(&order, HEAD_START, shared.timeout).await?;
         self.turn += order.iter().position(|endpoint| *endpoint == live.endpoint).unwrap_or(0);
-        live.client.into_lean().await
+        LeanClient::replacing(live.client).await
     }
 
     /// Sends the operations in one request, and returns the outcome of each.

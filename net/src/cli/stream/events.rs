@@ -6,7 +6,7 @@ use super::Of;
 use clap::Args;
 use holdfast_env::process;
 use holdfast_fsm::streams::{APPENDED_BYTES_MAX, APPENDED_MAX, EVENT_MAX};
-use holdfast_node::client::{Answer, escape};
+use holdfast_node::client::escape;
 use holdfast_node::stderr::say;
 use holdfast_server::http::{hex, unhex};
 use hyper::Method;
@@ -118,7 +118,7 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
         of.incarnation = Some(number("incarnation"));
         let has_moved = !events.is_empty() || number("missed") > 0;
         if let Some(consumer) = consumer.as_ref().filter(|_| ack && has_moved) {
-            acknowledge(&of, consumer, number("through"), false, history.as_deref()).await?;
+            of.acknowledge(consumer, number("through"), false, history.as_deref()).await?;
         }
         (from, left) = (format!("&after={}", number("through")), left - events.len() as u64);
         // Stop at the version of the first page, or concurrent appends could keep the read going
@@ -128,22 +128,6 @@ pub(super) async fn read(args: ReadArgs) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Names the history only if the node requires it, because 0.1.6 rejects that field.
-pub(super) async fn acknowledge(
-    of: &Of,
-    consumer: &str,
-    through: u64,
-    rewind: bool,
-    history: Option<&str>,
-) -> Result<Answer, Failure> {
-    match of.acknowledge(consumer, through, rewind, None).await {
-        Err(failure) if failure.json()["code"] == "history_changed" => {
-            of.acknowledge(consumer, through, rewind, history).await
-        }
-        other => other,
-    }
 }
 
 /// Prints an event: escaped and with its version on a terminal, and otherwise byte for byte.

@@ -10,8 +10,6 @@ const STEPS_TIMEOUT_MS = 30000;
 /** That list is expensive, so a request for the steps is followed by a pause of this many times its duration. */
 const STEPS_PAUSE_FACTOR = 4;
 const MARKS = { ok: "✓ ", warning: "! ", critical: "✗ " };
-/** Behind a load balancer, a node of the previous release may respond. */
-const NO_VERDICT = { urgency: "warning", summary: "This node runs an older release. Run holdfast health instead" };
 
 /** The last response of /v1/status. It remains after a failure, for its addresses. */
 let latest = null;
@@ -196,7 +194,7 @@ function showFailure() {
 
 function show() {
   if (failure) return showFailure();
-  showVerdict(latest.verdict ?? NO_VERDICT);
+  showVerdict(latest.verdict);
   update(byId("alarms"), alarmList(latest));
   update(byId("steps"), list("Next steps", "ol", steps.map(prose)));
   update(byId("members"), latest.members.map(memberCard));

@@ -1,9 +1,9 @@
 //! A connection for a load generator. It has no task of its own and keeps no headers, so a request takes about half
 //! the processor time.
 
-use super::{Answer, CONNECT_TIMEOUT, Client, ClientError, RESPONSE_MAX, base_url};
 use bytes::{Buf, Bytes, BytesMut};
 use holdfast_env::timeout;
+use holdfast_node::client::{Answer, Client, ClientError, RESPONSE_MAX, RawConnection};
 use holdfast_socket::transport::Transport;
 use httparse::Status;
 use hyper::{HeaderMap, Method, StatusCode};
@@ -15,7 +15,7 @@ const HEADERS_MAX: usize = 64;
 const READ_BYTES: usize = 4096;
 
 /// An HTTP/1.1 connection with one request in flight.
-pub struct LeanClient {
+pub(super) struct LeanClient {
     stream: Transport,
     endpoint: String,
     prefix: String,
@@ -34,22 +34,13 @@ struct Head {
     closes: bool,
 }
 
-impl Client {
-    /// Opens a lean connection to the same endpoint, with the same credentials.
-    #[doc(hidden)]
-    pub async fn into_lean(self) -> Result<LeanClient, ClientError> {
-        let Self { authorization, endpoint, host, prefix, tls, .. } = self;
-        let url = base_url(&endpoint)?;
-        let connected = Transport::connect_with(&host, &url.at.host, tls.as_ref());
-        let stream = timeout(CONNECT_TIMEOUT, connected)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(|e| ClientError::Unreachable {
-                endpoint: endpoint.clone(),
-                why: e.to_string(),
-            })?;
+impl LeanClient {
+    /// Opens a lean connection to the client's endpoint, with its credentials.
+    pub(super) async fn replacing(client: Client) -> Result<Self, ClientError> {
+        let authorization = client.authorization.as_ref();
         let authorization = authorization.map(|value| format!("authorization: {value}\r\n"));
-        Ok(LeanClient {
+        let RawConnection { stream, endpoint, host, prefix } = client.into_raw().await?;
+        Ok(Self {
             stream,
             endpoint,
             prefix,
@@ -59,11 +50,9 @@ impl Client {
             is_closed: false,
         })
     }
-}
 
-impl LeanClient {
     /// Like [`Client::request`], but the response has no headers. `path` must be escaped.
-    pub async fn request(
+    pub(super) async fn request(
         &mut self,
         method: &Method,
         path: &str,
@@ -79,8 +68,7 @@ impl LeanClient {
     }
 
     /// True if the last response has ended the connection.
-    #[must_use]
-    pub const fn is_closed(&self) -> bool {
+    pub(super) const fn is_closed(&self) -> bool {
         self.is_closed
     }
 
