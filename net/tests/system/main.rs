@@ -43,6 +43,7 @@ mod member_states;
 mod members;
 mod mixed;
 mod mixed_history;
+mod mixed_moves;
 mod monitoring;
 mod older_builds;
 mod page;
