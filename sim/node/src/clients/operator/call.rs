@@ -205,10 +205,13 @@ impl Operation {
                 };
                 !runs(at) && has_changed(&runs) && row(log, at, partition).is_some_and(is_kept)
             }
-            Command::Complete { partition, of, .. } => {
+            Command::Complete { partition, of, length, .. } => {
                 let is_due =
                     |at| row(log, at, partition).is_none_or(|it| it.stamp.incarnation != *of);
-                !is_due(at) && has_changed(&is_due) && says("move", (*of).into())
+                let is_repeat = response["changed"] == false;
+                let agrees =
+                    !is_repeat || row(log, at, partition).is_some_and(|it| it.length == *length);
+                agrees && !is_due(at) && has_changed(&is_due) && says("move", (*of).into())
             }
             Command::Cancel(name) => !has_goal(log, at, name),
             // The checker of placements judges each of its entries.

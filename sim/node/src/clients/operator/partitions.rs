@@ -69,7 +69,10 @@ pub(crate) async fn move_one(world: &Rc<World>, to: usize, slot: &Slot) {
         let (partition, flag) = ((row.topic.name.clone(), row.partition), step.one_in("flag", 5));
         let command = match step.draw("command") % if running.is_some() { 4 } else { 12 } {
             0 | 1 => Command::Abort(partition, step.pick("abort", &[None, running, Some(of)])),
-            2 => Command::Complete { partition, of, length: 0, forced: flag },
+            2 => {
+                let length = step.pick("length", &[row.length, row.length, 0]);
+                Command::Complete { partition, of, length, forced: flag }
+            }
             _ => {
                 let to = step.pick("to", &[to, to, step.draw("other") % world.machines.len()]);
                 let owner = machine_of(world, &row.owner).filter(|_| flag && running.is_none());
@@ -117,7 +120,9 @@ async fn send(
             Some(target) => target.owner.node != *to,
             None => *lost || !votes(log, to, at) || drains(log, to, at),
         },
-        Command::Complete { of, .. } => *of != row.stamp.incarnation,
+        Command::Complete { of, length, .. } => {
+            *of != row.stamp.incarnation || *length != row.length
+        }
         _ => matches!(command, Command::Abort(_, Some(of)) if *of == row.stamp.incarnation),
     };
     let is_right = !is_conflict || (request.floor..=log.end()).any(may_conflict);
