@@ -206,11 +206,10 @@ fn find_disks(owners: &[String]) -> String {
 
 fn archive(node: &str, directories: &[String]) -> String {
     format!(
-        "On {node}, no partition uses these directories in data/topics: {}. They may have records that exist nowhere \
-         else, so do not delete them. The alarm shows why the first is kept. If it differs from its owner's copy only \
-         in indexes or retention, declare those in that copy's file holdfast-ignore. Otherwise recover the records \
-         that you need with your broker's tools, and move the directories to an archive. To serve one of them instead \
-         of the owner's copy, run `holdfast partition repair --use TOPIC/PARTITION={node} --accept-loss`.",
+        "On {node}, move these directories from data/topics to an archive: {}. No partition uses them. They may have \
+         records that exist nowhere else, so do not delete them. The alarm shows why the first is kept. If it differs \
+         from its owner's copy only in indexes or retention, declare those in that copy's file holdfast-ignore instead. \
+         To serve one of them again, run `holdfast partition repair --use TOPIC/PARTITION={node} --accept-loss`.",
         directories[..directories.len().min(NAMED_MAX)].join(", ")
     )
 }

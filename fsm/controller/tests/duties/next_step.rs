@@ -233,7 +233,7 @@ fn a_step_names_its_subject_and_its_command() {
         (group(false), "as its application describes"),
         (NextStep::ChooseTopic { topic: "t".into(), nodes: names() }, "`holdfast topic delete t`"),
         (NextStep::FindDisks(names()), "partitions of n2, n3 may be on no member"),
-        (NextStep::Archive { node: "n1".into(), directories: names() }, "data/topics: n2, n3."),
+        (NextStep::Archive { node: "n1".into(), directories: names() }, "an archive: n2, n3."),
         (NextStep::Resolve(alarm), "the alarm on n1: full."),
     ] {
         assert!(step.to_string().contains(part), "{step}");
