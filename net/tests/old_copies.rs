@@ -1,7 +1,9 @@
 //! The old copy of a partition goes only if its owner has every byte. The tests play a broker that makes mistakes.
 
 use crate::common::status::last_words;
-use crate::common::{Cluster, Testbed, disk, done, eventually, sleep, stderr, stdout, text};
+use crate::common::{
+    Cluster, Testbed, disk, done, eventually, holdfast, sleep, stderr, stdout, text, wait_for_owner,
+};
 use crate::recovery::{copy_on, create_on, next_step, records, restore, run};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -144,6 +146,20 @@ fn a_declaration_releases_copies_that_differ_in_indexes_and_retention() {
     write(&new, "holdfast-ignore", "*.index\r\nbefore segment-2\r\n");
     until_retired(&old);
     next_step(&trio, "none");
+}
+
+/// Such a cluster has an access record, but no secret for its members.
+#[test]
+fn members_of_an_open_cluster_compare_their_copies_and_no_client_may() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    wait_for_owner(&trio.data(0));
+    done(&holdfast(&["cluster", "open", "--data-dir", text(&trio.data(0))]));
+    let old = create_on(&trio, 0, "orders");
+    Move::start(&trio, 1, "a").complete(&trio);
+    until_retired(&old);
+    assert_eq!(trio.call(1, "POST", "/v1/repair/compare?digest=0", &Value::Null).0, 403);
 }
 
 #[test]

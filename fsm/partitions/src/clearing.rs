@@ -1,6 +1,6 @@
 //! Determines which tombstones a node no longer needs.
 //!
-//! A partition copy needs the tombstone of its topic or move, and a cursor needs that of its
+//! A partition copy needs the tombstone of its topic, and a cursor needs that of its
 //! attachment, until it has left the trash, where the deletion is verified again. Data that a
 //! broker keeps elsewhere, such as accepted records, is not visible here. The broker has the
 //! interval between two checks to discard it.
@@ -89,12 +89,12 @@ fn claims<D: Disk>(storage: &PartitionStorage<D>) -> Result<Result<Vec<Claim>, S
                 Err(why) => return Ok(Err(format!("a cursor in {}: {why}", found.place.dir()))),
             };
             claims.extend(cursors.into_iter().map(|(_, cursor)| Claim::Gone(cursor.attachment)));
-            claims.push(Claim::CopyGone(copy));
+            claims.push(Claim::Gone(copy.topic));
         }
     }
     for entry in storage.trashed()? {
         match (entry.copy, entry.reason) {
-            (Some(Ok(copy)), _) => claims.extend(is_mine(&copy).then_some(Claim::CopyGone(copy))),
+            (Some(Ok(copy)), _) => claims.extend(is_mine(&copy).then_some(Claim::Gone(copy.topic))),
             (None, Ok(note)) => claims.push(note.claim),
             (Some(Err(why)), _) | (None, Err(why)) => {
                 return Ok(Err(format!("{} in the trash: {why}", entry.name)));

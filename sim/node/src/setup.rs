@@ -141,11 +141,7 @@ impl Setup {
             has_retention: choices.chance("retention", 250),
             mistakes,
             loses_an_owner,
-            network_latency: choices.choose(
-                "network-micros",
-                (2, 50_000),
-                &[200, 200, 1_000, 1_000, 5_000, 15_000],
-            ),
+            network_latency: network_latency(choices),
             disk_latency: choices.choose(
                 "disk-micros",
                 (8, 50_000),
@@ -331,6 +327,10 @@ fn length(choices: &mut Choices, plan: Plan, disks: Disks, loses_an_owner: bool)
     };
     let stretch = choices.choose("stretch", (1, 10), stretches);
     (stretch, stretch * SECOND * choices.choose("seconds", (1, 600), seconds))
+}
+
+fn network_latency(choices: &mut Choices) -> u64 {
+    choices.choose("network-micros", (2, 50_000), &[200, 200, 1_000, 1_000, 5_000, 15_000])
 }
 
 fn used(choices: &mut Choices, plan: Plan, disks: Disks, focus: &[Feature]) -> Vec<Feature> {

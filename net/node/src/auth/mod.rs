@@ -191,10 +191,9 @@ impl Auth {
         Ok(cache.state.as_ref().map_or_else(Policy::default, |stored| stored.record.policy()))
     }
 
-    /// True if the applied state has no access record.
-    pub(crate) async fn lacks_record(&self, node: &dyn Local) -> bool {
-        let Some(view) = node.view() else { return false };
-        self.cache(view).await.is_ok_and(|cache| cache.state.is_none())
+    /// The access record of the applied state, if it has one. Returns `None` if that state cannot be read.
+    pub(crate) async fn stored_state(&self, node: &dyn Local) -> Option<Option<Stored<State>>> {
+        Some(self.cache(node.view()?).await.ok()?.state.clone())
     }
 
     /// The policy of a node that may be stale or unable to read its store: the strictest one that it knows of.

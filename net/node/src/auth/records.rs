@@ -62,16 +62,16 @@ pub struct State {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strangers: Option<Strangers>,
     /// The secret with which members authenticate each other if there is no peer token. It is
-    /// created when credentials are first required.
+    /// created when credentials are first required, or when a member first compares a copy.
     pub members: Option<String>,
     #[serde(flatten)]
     unknown_fields: Map<String, Value>,
 }
 
 impl State {
-    /// Returns the first record of a cluster, whose members authenticate with `secret`.
-    pub fn first(strangers: Option<Strangers>, secret: String) -> Self {
-        Self { strangers, members: Some(secret), ..Self::default() }
+    /// Returns the record of a cluster that was bootstrapped closed.
+    pub fn closed() -> Self {
+        Self { strangers: Some(Strangers::Refused), ..Self::default() }
     }
 
     /// True if every caller has full access.
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn an_undecided_record_is_closed_and_names_no_policy() {
-        let state = State::first(None, "s".into());
+        let state = State { members: Some("s".into()), ..State::default() };
         let text = serde_json::to_string(&state).expect("JSON");
         assert_eq!(text, r#"{"administrators":{},"members":"s"}"#);
         assert_eq!(state.policy(), Policy::Strangers);

@@ -134,16 +134,6 @@ fn has_tombstones(world: &World, machine: &Machine) -> Result<(), String> {
     Ok(())
 }
 
-/// A directory needs its tombstone until it is removed. That takes a day in the trash, and the target of an aborted move
-/// stays even longer if it is quarantined.
-pub(super) fn needs_tombstones(world: &World, machine: &Machine) -> bool {
-    let log = &world.ledger.borrow().metadata;
-    let found = machine.node().and_then(|it| it.partitions()?.plane().list().ok());
-    let mut copies = found.into_iter().flatten().filter_map(|it| it.stamp.ok());
-    !names(machine, "trash").is_empty()
-        || copies.any(|copy| log.latest().deleted_at(&resource(&copy.placed)).is_some())
-}
-
 /// No copy that is in use enters the trash, and everything stays for a day unless it is restored.
 /// New entries have appeared since the `previous` audit.
 fn keeps_trash(

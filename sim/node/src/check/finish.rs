@@ -225,9 +225,11 @@ pub(crate) fn follows_rules(world: &World) -> Result<(), String> {
         ensure!(!is_brief || stream.events.is_empty(), "events of {name} outlive their retention");
     }
     let tombstones = world.ledger.borrow().metadata.latest().tombstones();
-    let are_needed = members(world).any(|it| super::copies::needs_tombstones(world, it));
+    // A directory stays in the trash for a day, and needs its tombstone until then.
+    let has_trash =
+        members(world).any(|machine| !super::copies::names(machine, "trash").is_empty());
     ensure!(
-        rules["keep_tombstones_ms"] != 1 || are_needed || tombstones == 0,
+        rules["keep_tombstones_ms"] != 1 || has_trash || tombstones == 0,
         "{tombstones} tombstones outlive their retention"
     );
     Ok(())
