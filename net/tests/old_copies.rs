@@ -200,6 +200,8 @@ fn a_drain_and_a_departure_wait_while_the_node_has_the_only_copy() {
     done(&run(&trio, "node drain n1 --yes --timeout 60"));
     write(&new, "records", "");
     is_held_back(&trio, "cluster leave n1");
+    let id = trio.local_status(0).expect("it runs")["member"].as_str().expect("an id").to_owned();
+    is_held_back(&trio, &format!("cluster leave {id}"));
     write(&new, "records", "abcd");
     done(&run(&trio, "cluster leave n1 --yes --timeout 60"));
     trio.has_left(0);

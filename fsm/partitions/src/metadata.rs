@@ -115,6 +115,6 @@ pub struct Placement {
     /// does not use it.
     pub length: u64,
     /// The last placement that was forced without the new owner having all of the previous owner's
-    /// records. The guard does not use it.
+    /// records.
     pub forced_at: Option<u64>,
 }

@@ -7,8 +7,8 @@ use holdfast_node::error::Error;
 use holdfast_node::node::Node;
 use holdfast_node::node::copy::wanted;
 use holdfast_node::node::owners::{self, Silent};
-pub use holdfast_node::operator::departure::Uncovered;
 use holdfast_node::operator::departure::uncovered;
+pub use holdfast_node::operator::departure::{Occasion, Uncovered};
 use holdfast_partitions::guard::Keep;
 use holdfast_partitions::guard::cover::{Party, unfinished};
 use std::time::Duration;
@@ -32,9 +32,9 @@ impl Service {
     }
 
     /// This node's directories that may have the only copy of some bytes.
-    pub async fn uncovered(&self, cx: &Context) -> Result<Uncovered, Error> {
+    pub async fn uncovered(&self, cx: &Context, occasion: Occasion) -> Result<Uncovered, Error> {
         cx.client_or_member(Need::LocalRead)?.must_be_member()?;
-        uncovered(&self.node).await
+        uncovered(&self.node, occasion).await
     }
 }
 

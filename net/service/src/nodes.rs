@@ -9,8 +9,8 @@ pub use types::{DrainPlan, Finished, Nodes, Plan};
 use super::leader::{GRACE, POLL_EVERY, Pending, Progress, READ_TIMEOUT, Relay, Routed};
 use super::repair::ROUND_PAUSE;
 use super::{Context, Need, Service};
-use holdfast_consensus::Membership;
 use holdfast_consensus::replica::ReplicaStatus;
+use holdfast_consensus::{MemberId, Membership};
 use holdfast_controller::move_gate::WAITS_FOR_REPAIR;
 use holdfast_controller::next_step::RETURN_DISK;
 use holdfast_controller::ownership::{LISTED, Ownership};
@@ -22,7 +22,7 @@ use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::client::Answer;
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::Node;
-use holdfast_node::operator::departure::{self, IfDown};
+use holdfast_node::operator::departure::{self, Occasion};
 use holdfast_node::operator::{census, goals};
 use holdfast_node::store::{self, newest_view};
 use holdfast_partitions::moves::Move;
@@ -246,11 +246,10 @@ async fn wait_until_done(
 /// Polls until a drained node has no bytes that the cluster lacks, or the deadline passes.
 async fn wait_for_old_copies(
     node: &Node,
-    name: &str,
-    if_down: IfDown,
+    member: MemberId,
     until: Instant,
 ) -> Result<Progress<Finished>, Error> {
-    while let Some(why) = departure::obstacle(node, name, if_down).await? {
+    while let Some(why) = departure::obstacle(node, member, Occasion::Drain).await? {
         if clock::instant() + ROUND_PAUSE >= until {
             return Ok(Progress::Pending(Pending::new(why).recorded(true)));
         }
@@ -407,11 +406,14 @@ impl Service {
             }
             pending @ Progress::Pending(_) => pending,
         };
-        let is_lost = lost || cluster.has_lost_a_disk(name);
-        let if_down = if is_lost { IfDown::Proceed } else { IfDown::Wait };
-        Ok(Routed::Local(match progress {
-            Progress::Done(_) => wait_for_old_copies(node, name, if_down, until).await?,
-            pending @ Progress::Pending(_) => pending,
+        // The operator has given up a node that is down, so nothing on it is checked.
+        let is_lost = (lost || cluster.has_lost_a_disk(name)) && !cluster.is_live(name);
+        let named = replica.membership.names.iter().find(|(_, it)| *it == name);
+        Ok(Routed::Local(match (progress, named.filter(|_| !is_lost)) {
+            (Progress::Done(_), Some((member, _))) => {
+                wait_for_old_copies(node, *member, until).await?
+            }
+            (progress, _) => progress,
         }))
     }
 

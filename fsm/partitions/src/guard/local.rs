@@ -42,6 +42,8 @@ pub(crate) struct Superseded {
     pub(crate) owner: Owner,
     /// The owner's copy.
     pub(crate) successor: CopyStamp,
+    /// True if a move since the copy's placement was forced.
+    pub(crate) is_forced: bool,
     pub(crate) state: StateId,
 }
 
@@ -64,7 +66,8 @@ pub(crate) fn superseded(
         if was_aborted { gone } else { Claim::MovedAway { copy: copy.clone(), length: u64::MAX } };
     let Evidence { cluster, state_epoch, generation, .. } = evidence;
     let state = StateId { cluster, state_epoch, generation };
-    Ok(Superseded { claim, owner: row.owner.clone(), successor, state })
+    let is_forced = row.forced_at > Some(copy.placed.incarnation);
+    Ok(Superseded { claim, owner: row.owner.clone(), successor, is_forced, state })
 }
 
 /// Reads the local state and checks every precondition for trusting it.

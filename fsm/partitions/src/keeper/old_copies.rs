@@ -36,6 +36,15 @@ pub enum Queue {
     Spot,
 }
 
+/// The earliest start of the checks that count.
+#[derive(Copy, Clone, Debug)]
+pub struct Since {
+    /// For any check.
+    pub checked: Micros,
+    /// For a full comparison.
+    pub compared: Micros,
+}
+
 /// A check in progress.
 #[derive(Debug)]
 pub struct Check {
@@ -55,6 +64,8 @@ struct OldCopy {
     next: Option<(Queue, Micros)>,
     /// When its last check started if that passed, or else why it is kept.
     result: Result<Micros, Keep>,
+    /// When its last full comparison that passed started.
+    compared_at: Option<Micros>,
     /// The error of its last check.
     last_failure: Option<Keep>,
     pause: Micros,
@@ -78,6 +89,7 @@ impl OldCopies {
                 expired: None,
                 next: None,
                 result: Err(Keep::NotCompared),
+                compared_at: None,
                 last_failure: None,
                 pause: RETRY_AFTER,
             };
@@ -131,6 +143,15 @@ impl OldCopies {
         old.last_failure = None;
         old.pause = RETRY_AFTER;
         self.schedule(place, Some((Queue::Spot, now + SPOT_CHECK_EVERY)));
+    }
+
+    /// Notes that a copy which is now in the trash has passed a full comparison.
+    fn compared(&mut self, place: &Place, started: Micros, now: Micros) {
+        self.reset_delay(place);
+        self.passed(place, Area::Trash, started, now);
+        if let Some(old) = self.copies.get_mut(place) {
+            old.compared_at = Some(started);
+        }
     }
 
     fn failed(&mut self, place: &Place, why: Keep, now: Micros) {
@@ -206,13 +227,16 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
             }
             (Queue::Full, Area::Topics) => {
                 self.trash(self.conclude(comparison)?)?;
-                self.old_copies().reset_delay(&place);
-                self.old_copies().passed(&place, Area::Trash, started, now);
+                self.old_copies().compared(&place, started, now);
                 Ok(())
             }
             (Queue::Full, Area::Trash) => {
                 let expired = self.old_copies().copies.get(&place).and_then(|old| old.expired);
-                let (at, delay) = expired.ok_or(Keep::Changed)?;
+                let Some((at, delay)) = expired else {
+                    drop(comparison.conclude(&self.metadata, &self.status())?);
+                    self.old_copies().compared(&place, started, now);
+                    return Ok(());
+                };
                 let proof = self.reap(self.conclude(comparison)?, at, delay)?;
                 self.host.trash_checked(&place.to_string(), Ok(&proof));
                 self.old_copies().forget(&place);
@@ -236,8 +260,9 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
     }
 
     /// Returns why a copy may have bytes that no other copy has. There is no doubt if it is empty, if its topic was
-    /// deleted, or if it has passed a check that started at `since` or later. After an older check, the next is made due.
-    pub fn doubt(&self, copy: &CopyStamp, area: Area, since: Micros) -> Option<Keep> {
+    /// deleted, or if it is in the trash and has passed checks that are recent enough. After older ones, the next is
+    /// made due.
+    pub fn doubt(&self, copy: &CopyStamp, area: Area, since: Since) -> Option<Keep> {
         let place = Place::of(copy);
         let claim = Claim::CopyGone(copy.clone());
         match self.guard.prove(claim, &self.metadata, &self.status()) {
@@ -249,12 +274,16 @@ impl<D: Disk, M: Metadata, H: Host> Reconciler<D, M, H> {
         let mut all = self.old_copies();
         let why = all.track(copy, area);
         let old = &all.copies[&place];
-        match old.result {
-            Ok(started) if started >= since && area == Area::Trash => return None,
-            Ok(_) if matches!(old.next, Some((Queue::Spot, _))) => {
-                all.schedule(&place, Some((Queue::Spot, 0)));
-            }
-            Ok(_) | Err(_) => {}
+        let Ok(checked_at) = old.result else { return Some(why) };
+        let needed = if old.compared_at < Some(since.compared) {
+            Queue::Full
+        } else if checked_at < since.checked || area == Area::Topics {
+            Queue::Spot
+        } else {
+            return None;
+        };
+        if matches!(old.next, Some((Queue::Spot, _))) {
+            all.schedule(&place, Some((needed, 0)));
         }
         Some(why)
     }

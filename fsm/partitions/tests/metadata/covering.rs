@@ -35,6 +35,15 @@ pub(super) fn moved() -> Fixed {
     Fixed(Ok(owned_by(&successor())))
 }
 
+/// A state in which the partition has a new placement after a restore.
+pub(super) fn restored(forced_at: Option<u64>) -> Fixed {
+    let mut state = Evidence { state_epoch: 1, ..owned_by(&successor()) };
+    let row = state.placement.as_mut().expect("it is placed");
+    row.stamp.epoch = 1;
+    row.forced_at = forced_at;
+    Fixed(Ok(state))
+}
+
 /// One node's disk with its copy.
 pub(super) struct Side {
     pub(super) disk: MemDisk,
@@ -150,6 +159,18 @@ fn only_the_declaration_of_the_owner_exempts_files() {
     owner.write(declaration.0, b"*\n");
     let why = source.compare_with(&owner).unwrap_err().to_string();
     assert!(why.contains("holdfast-ignore") && why.contains("line 1"), "{why}");
+}
+
+/// The new owner started empty, and has since expired other records at the same offsets.
+#[test]
+fn retention_releases_no_copy_that_a_forced_move_has_left_behind() {
+    let source = Side::source(&[("1.log", b"a")]);
+    let owner = Side::owner(&[("2.log", b"z"), ("holdfast-ignore", b"before 2.log\n")]);
+    let mut forced = owned_by(&successor());
+    forced.placement.as_mut().unwrap().forced_at = Some(8);
+    let why = source.compare_in(&Fixed(Ok(forced)), &owner).unwrap_err();
+    assert!(matches!(why, Keep::Uncovered { gap: Gap::Expired { .. }, .. }), "{why}");
+    assert_eq!(source.gap(&owner), None, "after an ordinary move, they were its records");
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! When the reconciler compares an old copy, and what it does with the result.
 
-use super::covering::{Side, moved};
+use super::covering::{Side, moved, restored};
 use super::{CLUSTER, DISK, Fixed, Node, copy};
 use holdfast_consensus::Micros;
 use holdfast_disk::mem_disk::Op;
 use holdfast_disk::{Disk, MemDisk};
 use holdfast_partitions::guard::Keep;
-use holdfast_partitions::keeper::{Queue, Reconciler};
+use holdfast_partitions::keeper::{Queue, Reconciler, Since};
 use holdfast_partitions::plane::{Area, PartitionStorage, Stage};
 
 const SECOND: Micros = 1_000_000;
@@ -131,7 +131,8 @@ fn a_gap_that_closes_immediately_raises_no_alarm() {
 #[test]
 fn only_a_check_after_the_request_clears_a_departure() {
     let mut nodes = Nodes::with(b"abc");
-    let doubt = |nodes: &Nodes, area, since| {
+    let doubt = |nodes: &Nodes, area, checked| {
+        let since = Since { checked, compared: 0 };
         nodes.reconciler.doubt(&copy(0), area, since).map(|why| why.code())
     };
     assert_eq!(doubt(&nodes, Area::Topics, 0), Some("not-compared"));
@@ -149,6 +150,28 @@ fn only_a_check_after_the_request_clears_a_departure() {
     }
 }
 
+#[test]
+fn a_spot_check_alone_clears_no_departure() {
+    // After a restart, the copy may be one that an earlier release has trashed without a comparison.
+    for restarts in [false, true] {
+        let mut records = vec![7; 10_000];
+        let mut nodes = Nodes::with(&records);
+        assert_eq!(nodes.after(1), "trash");
+        records[0] = 8;
+        nodes.owner.write("log", &records);
+        if restarts {
+            nodes.restart();
+        }
+        let checked = nodes.now + 1;
+        let since = Since { checked, compared: if restarts { 0 } else { checked } };
+        for _ in 0..6 {
+            assert!(nodes.reconciler.doubt(&copy(0), Area::Trash, since).is_some());
+            nodes.after(1);
+        }
+        assert_eq!(nodes.after(1), "uncovered");
+    }
+}
+
 /// A restore would otherwise serve this copy again.
 #[test]
 fn a_move_that_the_node_has_missed_enters_the_history_once_the_disk_works() {
@@ -162,4 +185,15 @@ fn a_move_that_the_node_has_missed_enters_the_history_once_the_disk_works() {
     nodes.reconciler.sweep(0).unwrap();
     let history = nodes.reconciler.plane().history(&copy(0)).unwrap().unwrap();
     assert_eq!(history.stage, Stage::Opened { successor: Some(8) });
+}
+
+#[test]
+fn only_a_forced_move_enters_the_history_of_a_copy_from_before_a_restore() {
+    for forced_at in [None, Some(8)] {
+        let source = Side::source(&[("log", b"abc")]);
+        let reconciler = Reconciler::new(source.storage, restored(forced_at), Node::default());
+        reconciler.sweep(0).unwrap();
+        let history = reconciler.plane().history(&copy(0)).unwrap();
+        assert_eq!(history.is_some(), forced_at.is_some());
+    }
 }

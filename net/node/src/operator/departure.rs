@@ -1,7 +1,7 @@
 //! Checks that a node which is drained or leaves has no bytes that the cluster lacks.
 //!
-//! Invariant: a drain or a departure of a running node succeeds only after each of its old copies was found covered, in a
-//! check that started after the request. An operator who sees that success discards the disk.
+//! Invariant: a drain or a departure succeeds only after each of the node's old copies has passed a check that started
+//! after the request. An operator discards the disk of a node that has left, so that check then compares every byte.
 
 use crate::broker::in_directory;
 use crate::error::Error;
@@ -10,14 +10,16 @@ use crate::node::owners::{Silent, request};
 use crate::node::{Node, Partitions};
 use crate::store::{newest_view, open_view, reading};
 use bytes::Bytes;
-use holdfast_consensus::Micros;
+use holdfast_consensus::{MemberId, Micros};
 use holdfast_env as env;
 use holdfast_fsm::View;
 use holdfast_host::clock;
 use holdfast_partitions::guard::Keep;
-use holdfast_partitions::plane::{Area, PlaneError, describe};
+use holdfast_partitions::keeper::Since;
+use holdfast_partitions::plane::{Area, PlaneError, Trashed, describe};
 use hyper::Method;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -27,13 +29,13 @@ const WAIT: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 /// How long the leader waits for that report.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A round ends if the leader has not asked for this long, in microseconds.
+/// Earlier checks no longer count if the leader has not asked for this long, in microseconds.
 const ROUND_EXPIRES: Micros = 5_000_000;
 
-/// One check of each old copy. It may span many requests, and ends when they have all passed.
+/// The checks for one drain or departure, which may span many requests.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Round {
-    started: Micros,
+    since: Since,
     last_asked: Micros,
 }
 
@@ -48,39 +50,41 @@ pub struct Uncovered {
     is_pending: bool,
 }
 
-/// Whether a node that does not run is an obstacle.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum IfDown {
-    Wait,
-    /// The operator has declared it lost, or removes it without a drain.
-    Proceed,
+/// Why a node is checked.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Occasion {
+    /// It stays a member, and keeps checking its trash.
+    Drain,
+    /// It leaves the cluster.
+    Leave,
 }
 
-/// Returns why the member `name` must keep its disk, if it must. Call it on the leader.
-pub async fn obstacle(node: &Node, name: &str, if_down: IfDown) -> Result<Option<String>, Error> {
+/// Returns why a member must keep its disk, if it must. Call it on the leader.
+pub async fn obstacle(
+    node: &Node,
+    member: MemberId,
+    occasion: Occasion,
+) -> Result<Option<String>, Error> {
     let published = node.published();
     let replica = published.replica.as_ref().ok_or_else(Error::busy)?;
-    let peers = node.peers().known_peers();
-    let is_connected = |member| peers.get(member).is_some_and(|peer| peer.connections > 0);
-    let Some((member, _)) = replica.membership.names.iter().find(|(_, it)| *it == name) else {
-        return Ok(None);
-    };
-    let is_running = node.live_owners(replica).iter().any(|owner| owner.node == name)
-        || !replica.membership.is_voter(*member) && is_connected(member);
-    let report = if *member == node.member() {
-        uncovered(node).await.map_err(|why| why.message)
-    } else if is_running {
-        let path = "/v1/repair/uncovered";
+    let Some(name) = replica.membership.names.get(&member) else { return Ok(None) };
+    let peer = node.peers().known_peers().remove(&member);
+    let report = if member == node.member() {
+        uncovered(node, occasion).await.map_err(|why| why.message)
+    } else if peer.is_some_and(|peer| peer.connections > 0) {
+        let path = match occasion {
+            Occasion::Drain => "/v1/repair/uncovered?occasion=drain",
+            Occasion::Leave => "/v1/repair/uncovered?occasion=leave",
+        };
         match request(node, name, Method::GET, path, Bytes::new(), TIMEOUT).await {
             Ok(body) => serde_json::from_slice(&body).map_err(|why| why.to_string()),
             // During a rolling upgrade, it judges its copies by the rule of its own release.
             Err(Silent::Outdated(_)) => return Ok(None),
             Err(why) => Err(why.to_string()),
         }
-    } else if if_down == IfDown::Proceed {
-        return Ok(None);
     } else {
-        Err("it does not respond; start it, or drain it with --lost if its disk is gone".to_owned())
+        Err("it is not connected".to_owned())
     };
     match report {
         Ok(Uncovered { example: None, .. }) => Ok(None),
@@ -89,7 +93,10 @@ pub async fn obstacle(node: &Node, name: &str, if_down: IfDown) -> Result<Option
         ))),
         // Without a partition, there is no live topic whose records could be left behind.
         Err(_) if !has_partitions(node).await? => Ok(None),
-        Err(why) => Ok(Some(format!("cannot check the old copies of {name}: {why}"))),
+        Err(why) => Ok(Some(format!(
+            "cannot check the old copies of {name}: {why}. If it cannot be repaired, stop it, keep its disk, and run \
+             `holdfast cluster forget {name}`"
+        ))),
     }
 }
 
@@ -99,7 +106,7 @@ async fn has_partitions(node: &Node) -> Result<bool, Error> {
 }
 
 /// Checks this node's old copies.
-pub async fn uncovered(node: &Node) -> Result<Uncovered, Error> {
+pub async fn uncovered(node: &Node, occasion: Occasion) -> Result<Uncovered, Error> {
     let view = newest_view(node, None).await?;
     let partitions = node.partitions().ok_or_else(|| Error::not_ready("the store is not open"))?;
     let host = partitions.reconciler.host();
@@ -107,21 +114,28 @@ pub async fn uncovered(node: &Node) -> Result<Uncovered, Error> {
     let until = clock::instant() + WAIT;
     let now = clock::now();
     let current = round().filter(|it| now < it.last_asked + ROUND_EXPIRES);
-    let started = current.map_or(now, |it| it.started);
+    let mut since = current.map_or(Since { checked: now, compared: 0 }, |it| it.since);
+    since.checked = since.checked.min(now);
+    if occasion == Occasion::Leave && since.compared == 0 {
+        since.compared = now;
+    }
     loop {
         let searcher = partitions.clone();
         let view = view.clone();
-        let found = in_directory(node, move || search(&searcher, &view, started)).await?;
+        let found = in_directory(node, move || search(&searcher, &view, since)).await?;
         host.checks_changed.send_replace(());
         if !found.is_pending || clock::instant() >= until {
-            *round() = found.is_pending.then(|| Round { started, last_asked: clock::now() });
+            // The steps of a departure share its full comparisons, but each gets new spot checks.
+            let checked = if found.is_pending { since.checked } else { Micros::MAX };
+            let last_asked = clock::now();
+            *round() = Some(Round { since: Since { checked, ..since }, last_asked });
             return Ok(found);
         }
         env::sleep(POLL).await;
     }
 }
 
-fn search(partitions: &Partitions, view: &View, since: Micros) -> Result<Uncovered, Error> {
+fn search(partitions: &Partitions, view: &View, since: Since) -> Result<Uncovered, Error> {
     let unreadable = |why: PlaneError| Error::unavailable(format!("cannot list them: {why}"));
     let storage = partitions.plane();
     let placed = placements(view, partitions.owner())?;
@@ -131,8 +145,10 @@ fn search(partitions: &Partitions, view: &View, since: Micros) -> Result<Uncover
     };
     // A copy may move between the two directories in either direction meanwhile.
     let mut copies = live()?;
-    let trashed = storage.trashed().map_err(unreadable)?.into_iter();
-    copies.extend(trashed.filter_map(|it| Some((it.name, Area::Trash, it.copy?))));
+    let trashed = storage.trashed().map_err(unreadable)?;
+    let is_deleted = |it: &&Trashed| it.reason.as_ref().is_ok_and(|reason| !reason.has_moved());
+    let deleted = BTreeSet::from_iter(trashed.iter().filter(is_deleted).map(|it| it.name.clone()));
+    copies.extend(trashed.into_iter().filter_map(|it| Some((it.name, Area::Trash, it.copy?))));
     copies.extend(live()?);
     copies.sort_by(|a, b| a.0.cmp(&b.0));
     copies.dedup_by(|a, b| a.0 == b.0);
@@ -144,9 +160,9 @@ fn search(partitions: &Partitions, view: &View, since: Micros) -> Result<Uncover
             Ok(copy) => partitions.reconciler.doubt(&copy, area, since),
             Err(why) => Some(why),
         };
-        // After a restore, the trash keeps entries that the guard can no longer judge. An earlier proof has put them there.
+        // After a restore, the guard can no longer repeat the proof of an earlier deletion.
         let is_stale_trash = |why: &Keep| {
-            area == Area::Trash
+            deleted.contains(&name)
                 && matches!(why, Keep::OtherCluster { .. } | Keep::OtherEpoch { .. })
         };
         let Some(why) = doubt.filter(|why| !is_stale_trash(why)) else { continue };

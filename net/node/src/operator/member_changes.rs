@@ -3,7 +3,7 @@
 //! Invariant: a step without an operator's request needs a goal that is still open after a barrier, and that names the
 //! members of that step. A request records its goal only once, so that it cannot undo a cancellation.
 
-use super::departure::{self, IfDown};
+use super::departure::{self, Occasion};
 use super::goals;
 use crate::error::{Error, Kind};
 use crate::node::{MembershipOutcome, MembershipRequest, Node};
@@ -131,12 +131,9 @@ impl Node {
 
     /// Holds a departure back while the member may have the only copy of some records.
     async fn check_departure(&self, goal: &MemberGoal) -> Result<(), Error> {
-        let if_down = match goal.verb {
-            Verb::Leave => IfDown::Proceed,
-            Verb::LeaveWhenDrained => IfDown::Wait,
-            _ => return Ok(()),
-        };
-        let obstacle = departure::obstacle(self, &goal.name, if_down).await?;
+        let is_departure = matches!(goal.verb, Verb::Leave | Verb::LeaveWhenDrained);
+        let Some(member) = goal.removes.filter(|_| is_departure) else { return Ok(()) };
+        let obstacle = departure::obstacle(self, member, Occasion::Leave).await?;
         obstacle.map_or(Ok(()), |why| Err(Error::unavailable(why)))
     }
 

@@ -12,7 +12,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use bytes::Bytes;
 use holdfast_service::Service;
-use holdfast_service::comparison::Uncovered;
+use holdfast_service::comparison::{Occasion, Uncovered};
 use holdfast_service::repair::{Choices, Copies, RepairPlan};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -99,11 +99,19 @@ pub(super) async fn compare(
     Ok(service.compare(&cx, &digest, question).await?)
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UncoveredQuery {
+    /// Why the node is checked. Before it leaves, every byte is compared again.
+    occasion: Occasion,
+}
+
 pub(super) async fn uncovered(
     State(service): State<Service>,
     Authenticated(cx): Authenticated,
+    query: Result<Query<UncoveredQuery>, QueryRejection>,
 ) -> Result<Json<Uncovered>, ApiError> {
-    Ok(Json(service.uncovered(&cx).await?))
+    Ok(Json(service.uncovered(&cx, query?.occasion).await?))
 }
 
 pub(super) async fn plan(

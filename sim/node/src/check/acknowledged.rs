@@ -179,20 +179,20 @@ pub(super) fn are_served_or_reported(world: &World) -> Result<(), String> {
 }
 
 /// A drain or a departure that began at this time has succeeded. So the node must not have the only instance of a
-/// record, unless another one was lost, which may have happened after the last comparison.
+/// record, even in its trash, unless another one was lost at about that time.
 pub(crate) fn are_elsewhere(world: &World, machine: &Machine, begun: Micros) -> Result<(), String> {
     let others = world.machines.iter().filter(|it| it.number != machine.number);
     let elsewhere = Ids::from_iter(others.flat_map(|it| Instances::durable_on(it).all()));
     let rows = world.ledger.borrow().metadata.latest().assignments();
     let acknowledged = world.records.borrow();
-    for id in &Instances::on(machine).live - &elsewhere {
+    for id in &Instances::on(machine).all() - &elsewhere {
         let record = acknowledged.records.get(&id);
         let record = record.filter(|it| !it.is_given_up && it.acknowledged_at < begun);
         let row =
             record.and_then(|it| rows.iter().find(|row| partition_of_row(row) == it.partition));
         if let Some(row) = row.filter(|row| row.owner.node != machine.name) {
             ensure!(
-                world.removals.borrow().was_lost(id),
+                world.removals.borrow().was_lost_unnoticed(id, begun),
                 "{} has the only instance of record {id} of {}",
                 machine.name,
                 row.stamp.name

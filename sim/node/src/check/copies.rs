@@ -55,8 +55,8 @@ fn is_in_use(model: &Model, copy: &CopyStamp) -> bool {
     live(model).iter().any(|it| resource(it) == resource(&copy.placed))
 }
 
-/// True if a copy in this area must go: its topic is deleted, or its move has ended and no mistake or lost owner explains
-/// why it should stay.
+/// True if a copy in this area must go: its topic is deleted, or its move has ended and neither a lost owner nor an
+/// alarm after a mistake explains why it should stay.
 pub(crate) fn must_go(world: &World, machine: &Machine, area: &str, copy: &CopyStamp) -> bool {
     let log = &world.ledger.borrow().metadata;
     let partition = (copy.topic.incarnation, copy.partition);
@@ -68,7 +68,12 @@ pub(crate) fn must_go(world: &World, machine: &Machine, area: &str, copy: &CopyS
     let stored = ids(copy_in(machine, area, &Place::of(copy).to_string()));
     let has_lost_records =
         records.has_lost_an_owner(partition) && !stored.is_subset(&served(world, row));
-    !is_in_use(log.latest(), copy) && !records.has_mistake(partition) && !has_lost_records
+    let name = Place::of(copy).to_string();
+    let has_alarm =
+        machine.node().is_some_and(|it| it.partition_alarms().quarantined.contains(&name));
+    // A copy that was back in place since yesterday has its day in the trash before it.
+    let is_explained = records.has_mistake(partition) && (has_alarm || area == "trash");
+    !is_in_use(log.latest(), copy) && !is_explained && !has_lost_records
 }
 
 /// The part of a directory's name that all copies of its partition share.

@@ -67,8 +67,9 @@ pub(crate) struct Removals {
 }
 
 impl Removals {
-    pub(super) fn was_lost(&self, id: Id) -> bool {
-        self.lost_at.contains_key(&id)
+    /// True if a record has lost an instance too late for a check that began at this time to notice.
+    pub(super) fn was_lost_unnoticed(&self, id: Id, begun: Micros) -> bool {
+        self.lost_at.get(&id).is_some_and(|at| at + UNNOTICED_FOR >= begun)
     }
 }
 

@@ -84,12 +84,13 @@ impl Call for Question {
             let knows =
                 |it: &Model| it.deleted_at(&self.about).is_some() || live(it).contains(&self.about);
             let is_known = (request.floor..=log.end()).all(|at| knows(log.model(at)));
-            // The copy of an aborted move may be the last one.
+            // The copy of an aborted move may be the last one. Only the topics `data*` have records.
             let is_aborted =
                 *kind == ResourceKind::Move && log.latest().deleted_at(&self.about).is_some();
             let is_decided = found["reason"].as_str().is_none_or(|it| {
                 it == "no-answer"
-                    || is_aborted && ["uncovered", "silent-member", "no-owner"].contains(&it)
+                    || is_aborted && ["silent-member", "no-owner"].contains(&it)
+                    || is_aborted && it == "uncovered" && name.starts_with("data")
             });
             ensure!(is_decided || !is_known, "a healthy cluster responds {result:?}");
             let names_leader =

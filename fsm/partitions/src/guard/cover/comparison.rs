@@ -60,6 +60,8 @@ pub struct Comparison {
     open: Option<(Bytes, Vec<Extent>)>,
     /// The files that the owner's declaration exempts.
     exempt: BTreeSet<String>,
+    /// False if the owner's offsets may name other records than this copy's.
+    trusts_retention: bool,
     /// A failed comparison stays failed.
     failure: Option<Keep>,
     compared: u64,
@@ -79,6 +81,12 @@ impl Comparison {
             ListError::Io(why) => Keep::Disk(why.to_string()),
             why => uncovered(&basis, Gap::Incomparable(why.to_string())),
         })?;
+        let history = storage.history(copy).map_err(|why| Keep::Disk(why.to_string()))?;
+        let last_used_in = history.map_or(copy.placed.epoch, |history| history.epoch);
+        // After a forced move or a restore, the owner may have started again without this copy's records. A copy in the
+        // trash was already shown to be an ancestor of an owner's.
+        let trusts_retention =
+            area == Area::Trash || !basis.is_forced && last_used_in == basis.state.state_epoch;
         let mut comparison = Self {
             copy: copy.clone(),
             basis,
@@ -88,6 +96,7 @@ impl Comparison {
             nonce: [nonce, 0],
             open: None,
             exempt: BTreeSet::new(),
+            trusts_retention,
             failure: None,
             compared: 0,
         };
@@ -147,7 +156,7 @@ impl Comparison {
             return Err(Keep::NotCompared);
         }
         superseded(&self.copy, view, status)?;
-        let Superseded { claim, owner, successor, state } = self.basis;
+        let Superseded { claim, owner, successor, state, .. } = self.basis;
         let placement = successor.placed.incarnation;
         let proof = Proof::Covered { owner: owner.node, placement, bytes: self.compared };
         Ok(Permit::covered(claim, proof, state, self.coverage))
@@ -223,7 +232,8 @@ impl Comparison {
         for (extent, finding) in extents.into_iter().zip(findings) {
             let file = extent.file.path.clone();
             let gap = match finding {
-                Finding::Exempt => {
+                Finding::Expired if !self.trusts_retention => Gap::Expired { file },
+                Finding::Ignored | Finding::Expired => {
                     self.exempt.insert(file);
                     continue;
                 }

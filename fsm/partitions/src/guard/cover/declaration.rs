@@ -62,11 +62,15 @@ impl Declaration {
         Ok(())
     }
 
+    /// True if this file has no records.
+    pub(super) fn ignores(&self, path: &str) -> bool {
+        self.patterns.iter().any(|pattern| pattern.matches(path))
+    }
+
     /// True if this file has no records, or only such that retention has removed.
     pub(super) fn exempts(&self, path: &str) -> bool {
         let (series, position) = locate(path);
-        self.oldest.get(&series).is_some_and(|oldest| position < *oldest)
-            || self.patterns.iter().any(|pattern| pattern.matches(path))
+        self.ignores(path) || self.oldest.get(&series).is_some_and(|oldest| position < *oldest)
     }
 }
 

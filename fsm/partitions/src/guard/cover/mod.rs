@@ -54,6 +54,14 @@ pub enum Gap {
         /// The first byte that differs.
         offset: u64,
     },
+    /// The other copy declares a file as expired, but a forced move or a restore lies between the two.
+    #[error(
+        "has expired the file {file:?}, but since a forced move or a restore that name may mean other records"
+    )]
+    Expired {
+        /// Its path within the copy.
+        file: String,
+    },
     /// The other copy cannot be synced or read, or its declaration is invalid.
     #[error("cannot use the file {file:?} ({})", why.escape_debug())]
     Unusable {

@@ -87,8 +87,10 @@ pub(super) struct Listing {
 pub(super) enum Finding {
     /// The file is long enough, and the extent has this hash unless it is empty.
     Present(Option<Hash>),
-    /// The declaration exempts the file.
-    Exempt,
+    /// The declaration says that the file has no records.
+    Ignored,
+    /// The declaration says that retention has removed the file.
+    Expired,
     Missing,
     /// The file has only this length.
     Shorter(u64),
@@ -167,10 +169,8 @@ impl<D: Disk> PartitionStorage<D> {
         let read = || Declaration::parse(&self.declaration(dir).map_err(|why| why.to_string())?);
         let declaration = read()?;
         let inspect = |extent: &Extent| {
-            if declaration.exempts(&extent.file.path) {
-                return Finding::Exempt;
-            }
-            self.inspect(dir, extent, from).unwrap_or_else(unreadable)
+            exemption(&declaration, extent)
+                .unwrap_or_else(|| self.inspect(dir, extent, from).unwrap_or_else(unreadable))
         };
         let mut findings = Vec::from_iter(extents.iter().map(inspect));
         let is_present = |finding: &Finding| matches!(finding, Finding::Present(_));
@@ -184,11 +184,14 @@ impl<D: Disk> PartitionStorage<D> {
             }
         }
         // Retention may have declared and removed a file since the declaration was read.
-        if !findings.iter().all(|it| is_present(it) || *it == Finding::Exempt) {
+        if !findings
+            .iter()
+            .all(|it| is_present(it) || matches!(it, Finding::Ignored | Finding::Expired))
+        {
             let declaration = read()?;
             for (extent, finding) in extents.iter().zip(&mut findings) {
-                if declaration.exempts(&extent.file.path) {
-                    *finding = Finding::Exempt;
+                if let Some(exemption) = exemption(&declaration, extent) {
+                    *finding = exemption;
                 }
             }
         }
@@ -204,6 +207,14 @@ impl<D: Disk> PartitionStorage<D> {
             Some(_) => Finding::Present(Some(self.hash(dir, &file.path, bytes.clone(), from)?)),
         })
     }
+}
+
+fn exemption(declaration: &Declaration, extent: &Extent) -> Option<Finding> {
+    let path = &extent.file.path;
+    if declaration.ignores(path) {
+        return Some(Finding::Ignored);
+    }
+    declaration.exempts(path).then_some(Finding::Expired)
 }
 
 fn unreadable(why: io::Error) -> Finding {

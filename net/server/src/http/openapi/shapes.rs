@@ -227,7 +227,9 @@ fn placement(route: &Route) -> Option<Shape> {
             example: "question",
             ..bytes("application/octet-stream").query::<repair::CompareQuery>()
         },
-        (_, "/v1/repair/uncovered") => json::<service::comparison::Uncovered>(),
+        (_, "/v1/repair/uncovered") => {
+            json::<service::comparison::Uncovered>().query::<repair::UncoveredQuery>()
+        }
         (_, "/v1/repair/copies") => {
             json::<service::repair::Copies>().query::<repair::CopiesQuery>()
         }

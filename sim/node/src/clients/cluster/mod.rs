@@ -16,6 +16,7 @@ use holdfast_consensus::{ClusterId, Micros, codec};
 use holdfast_node::error::{Error, Kind};
 use holdfast_node::node::owners::digest;
 use holdfast_partitions::stamp::{CopyStamp, ResourceKind, Stamp, VolumeId};
+use holdfast_service::comparison::Occasion;
 use holdfast_service::leader::{Relay, Routed};
 use holdfast_service::repair::Choices;
 use holdfast_service::{Context, Need, Service};
@@ -154,7 +155,7 @@ impl Query {
                 let question = question()?;
                 json(&service.compare(cx, &digest(&question), question).await?.len())
             }
-            Method::Uncovered => json(&service.uncovered(cx).await?),
+            Method::Uncovered => json(&service.uncovered(cx, Occasion::Drain).await?),
             Method::RepairPlan => json(&service.repair_plan(cx, &Choices::default()).await?),
             Method::Readiness => json(&service.readiness().await.ok().map(|alarm| alarm.is_some())),
             Method::CheckStore => service.check_store().is_ok().into(),
