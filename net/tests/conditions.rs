@@ -14,7 +14,8 @@ fn no_write_ignores_an_entity_tag_that_matches_nothing() {
         let segments = template.split('/').map(|s| if s.starts_with('{') { "1" } else { s });
         let path = segments.collect::<Vec<_>>().join("/");
         for method in ["PUT", "POST", "PATCH", "DELETE"] {
-            if methods[method.to_lowercase()].is_null() {
+            // No user may call this route.
+            if methods[method.to_lowercase()].is_null() || template == "/v1/repair/compare" {
                 continue;
             }
             let body: &[u8] = if method == "PATCH" { br#"{"partitions":2}"# } else { b"{}" };

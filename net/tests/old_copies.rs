@@ -2,7 +2,8 @@
 
 use crate::common::status::last_words;
 use crate::common::{
-    Cluster, Testbed, disk, done, eventually, holdfast, sleep, stderr, stdout, text, wait_for_owner,
+    Cluster, Testbed, disk, done, eventually, holdfast, http, parse_json, sleep, stderr, stdout,
+    text, wait_for_owner,
 };
 use crate::recovery::{copy_on, create_on, next_step, records, restore, run};
 use serde_json::Value;
@@ -45,7 +46,8 @@ impl Move {
 
     fn try_complete(&self, trio: &Cluster, length: u64) -> (u16, Value) {
         let path = format!("/v1/partitions/orders/0/complete?move={}&length={length}", self.number);
-        trio.call(self.to, "POST", &path, &Value::Null)
+        let (status, body) = http(trio.port + self.to, "POST", &path, b"");
+        (status, parse_json(&body))
     }
 
     fn complete(self, trio: &Cluster) -> PathBuf {

@@ -64,7 +64,7 @@ fn a_wait_ends_at_each_step_of_a_move() {
         let (status, body) = http(source, "POST", &format!("/v1/partitions/orders/0/{verb}"), b"");
         assert!(status < 300, "{body}");
     };
-    let start = || post("move?to=n2&timeout_ms=1");
+    let start = || post("move?to=n2&timeout_ms=100");
     follow(source, SOON, start, |row| row["moving"]["node"] == "n2");
     follow(source, SOON, || post("abort"), |row| row["moving"].is_null());
     follow(target, SOON, start, |row| row["here"]["owns"] == false);

@@ -45,7 +45,9 @@ pub(crate) fn move_orders(trio: &Cluster, from: &Path, to: u16) {
     let path = format!("/v1/partitions/orders/0/move?to={}&timeout_ms=300", Cluster::name(to));
     assert_eq!(trio.call(0, "POST", &path, &Value::Null).0, 202);
     let (directory, row) = eventually("the target", || copy_on(trio, to, "orders"));
-    disk::write(directory.join("records"), "ab").expect("the disk works");
+    let mut records = disk::read(from.join("records")).expect("the disk works");
+    records.push(b'b');
+    disk::write(directory.join("records"), records).expect("the disk works");
     let path = format!("/v1/partitions/orders/0/complete?move={}&length=1", row["moving"]["move"]);
     assert_eq!(trio.call(0, "POST", &path, &Value::Null).0, 200);
     eventually("the new owner", || {
@@ -215,6 +217,8 @@ fn corruption_at_a_start_reaches_the_log_the_metrics_and_health() {
         trio.stop(0);
         disk::write(trio.data(0).join(file), [7; 8192]).expect("the disk works");
         trio.start(0, binary(), &[]);
+        // With a rebuilt store, a node takes a minute to give up the check of its partitions.
+        sleep(Duration::from_secs(30));
         assert!(
             next_step(&trio, "resolve_alarm").contains(&format!("n1: {what} was found corrupt"))
         );

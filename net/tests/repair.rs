@@ -202,7 +202,8 @@ fn the_target_of_an_unfinished_move_is_not_adopted() {
     assert!(next_step(&trio, "choose_copy").contains("orders/0=n3"));
     done(&run(&trio, "partition repair --use orders/0=n3 --yes"));
     assert_eq!(records(&trio, 2, "orders"), b"ab");
-    next_step(&trio, "archive");
+    eventually("the partial copy is covered", || (!disk::exists(&partial)).then_some(()));
+    next_step(&trio, "none");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use holdfast_fsm::policy::TopicPolicy;
 use holdfast_fsm::records::{self, Stamp};
 use holdfast_fsm::view::{Cache, Family, WholeTopic};
 use holdfast_fsm::{ReadError, View};
-use holdfast_node::broker::blocking;
+use holdfast_node::node::disk_work::blocking;
 use holdfast_node::store::{Reader, reading};
 use serde::{Deserialize, Serialize};
 use std::fmt;

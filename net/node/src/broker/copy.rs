@@ -1,8 +1,9 @@
 //! A partition copy on this node, and the gate through which the broker's writes pass.
 
-use super::{in_directory, storage};
+use super::storage;
 use crate::error::{Error, Kind};
 use crate::node::copy::has_file;
+use crate::node::disk_work::in_directory;
 use crate::node::{Node, Partitions};
 use holdfast_env as env;
 use holdfast_fsm::records::{CopyStamp, Link};

@@ -2,9 +2,9 @@
 //!
 //! The disk is read on blocking threads, one question at a time, and no lock is held while the owner responds.
 
+use super::disk_work::in_directory;
 use super::owners::{Silent, put_question};
 use super::worker::NodeReconciler;
-use crate::broker::in_directory;
 use crate::node::Node;
 use holdfast_consensus::Micros;
 use holdfast_env::{self as env, Task};
@@ -12,7 +12,7 @@ use holdfast_fsm::records::Owner;
 use holdfast_host::clock;
 use holdfast_host::internal::spawn_critical;
 use holdfast_partitions::guard::Keep;
-use holdfast_partitions::keeper::{Check, Queue};
+use holdfast_partitions::keeper::{Check, Queue, Since};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,13 @@ const SPOT_CHECK_PAUSE: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// An owner that has not responded is not asked again for this long, in microseconds.
 const ASK_AGAIN_AFTER: Micros = 5_000_000;
+
+/// The checks for one drain or departure, which may span many requests.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Round {
+    pub(crate) since: Since,
+    pub(crate) last_asked: Micros,
+}
 
 /// The running tasks. Dropping this ends them without waiting.
 pub(super) struct Comparisons {

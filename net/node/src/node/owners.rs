@@ -2,8 +2,8 @@
 
 use super::Node;
 use super::copy::exists;
+use super::disk_work::in_directory;
 use super::policy::ensure_secret;
-use crate::broker::in_directory;
 use crate::error::Error;
 use bytes::Bytes;
 use holdfast_env as env;

@@ -10,13 +10,12 @@
 //! placements or topics change, and at least every ten seconds. It is repeated sooner if
 //! the leader's confirmation for a copy failed for a transient reason.
 
-use super::comparisons::Comparisons;
+use super::comparisons::{Comparisons, Round};
 use super::copy::{ReadAt, placements, record};
 use super::partitions::Partitions;
 use super::periodic::{Pause, Periodic};
 use super::report::{Kept, Report, missing_advice};
 use crate::node::{Node, Phase};
-use crate::operator::departure::Round;
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::message::Outcome;

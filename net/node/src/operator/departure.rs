@@ -3,9 +3,10 @@
 //! Invariant: a drain or a departure succeeds only after each of the node's old copies has passed a check that started
 //! after the request. An operator discards the disk of a node that has left, so that check then compares every byte.
 
-use crate::broker::in_directory;
 use crate::error::Error;
+use crate::node::comparisons::Round;
 use crate::node::copy::placements;
+use crate::node::disk_work::in_directory;
 use crate::node::owners::{Silent, request};
 use crate::node::{Node, Partitions};
 use crate::store::{newest_view, open_view, reading};
@@ -31,13 +32,6 @@ const POLL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Earlier checks no longer count if the leader has not asked for this long, in microseconds.
 const ROUND_EXPIRES: Micros = 5_000_000;
-
-/// The checks for one drain or departure, which may span many requests.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct Round {
-    since: Since,
-    last_asked: Micros,
-}
 
 /// The directories of a node that it does not serve, and that may have the only copy of some bytes.
 #[derive(Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]

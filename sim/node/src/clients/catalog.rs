@@ -28,7 +28,11 @@ methods! {
     ListLinks "list_links" 2,
     Link "link" 2,
     Partitions "partitions" 5,
+    WaitForPartitions "wait_for_partitions" 1,
 }
+
+/// How long a broker waits for a change of its partitions, in milliseconds.
+const WAIT_MS: u64 = 50;
 
 /// The arguments of all methods. Each uses some of them.
 #[derive(Clone, Debug)]
@@ -80,7 +84,7 @@ impl Call for Query {
                 topic: draw.maybe("of-topic", 350, |draw| draw.name()),
                 node: draw.maybe("of-node", 300, |_| format!("n{}", 1 + slot.draw("node") % 4)),
                 moving: slot.one_in("moving", 5),
-                here: slot.one_in("here", 3),
+                here: slot.one_in("here", 3) || Method::of(slot) == Method::WaitForPartitions,
                 written: written.iter().map(|it| it.stamp.incarnation).collect(),
             }
         })
@@ -97,14 +101,15 @@ impl Call for Query {
     fn right(&self, request: &Request) -> Right {
         let end = request.world.ledger.borrow().metadata.end();
         match self.method {
-            _ if !self.is_valid() || self.method == Method::Partitions => oracle::everybody(),
+            _ if !self.is_valid() => oracle::everybody(),
+            Method::Partitions | Method::WaitForPartitions => oracle::everybody(),
             Method::ListTopics | Method::ListLinks => Right::All(Vec::new()),
             Method::Link => Right::topic(Level::Read, &self.name),
             _ => Right::whole_topic(Level::Read, &self.name, request.applied..=end),
         }
     }
 
-    async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+    async fn send(self, service: &Service, mut cx: Context) -> Result<Value, Error> {
         let Self { name, level, limit, topic, node, moving, here, .. } = self;
         let (after, version) = self.after.clone().unzip();
         Ok(match self.method {
@@ -122,7 +127,7 @@ impl Call for Query {
                 encoded(service.list_links(&cx, topic, after, limit, level).await?)
             }
             Method::Link => encoded(service.link(&cx, &name, level).await?),
-            Method::Partitions => {
+            Method::Partitions | Method::WaitForPartitions => {
                 let me = world().current_machine().and_then(|it| it.node());
                 let list = ListPartitions {
                     topic,
@@ -132,6 +137,11 @@ impl Call for Query {
                     after: self.after,
                     limit,
                 };
+                if self.method == Method::WaitForPartitions && list.here {
+                    let known = encoded(service.partitions(&cx, list.clone(), level).await?);
+                    let tag = known["value"]["tag"].as_str().unwrap_or_default();
+                    service.wait_for_partitions(&mut cx, &list, level, tag, WAIT_MS).await?;
+                }
                 let mut read = encoded(service.partitions(&cx, list, level).await?);
                 read["volume"] = json!(me.filter(|_| here).map(|it| it.owner().volume.to_string()));
                 read
@@ -207,7 +217,7 @@ impl Query {
                 require(may(&Right::topic(Level::Read, &self.name)), "forbidden")?;
                 return found.map(|it| it.2).ok_or_else(|| rejection("link_not_found"));
             }
-            Method::Partitions => {
+            Method::Partitions | Method::WaitForPartitions => {
                 let rows = log.model(index).assignments();
                 let rows = rows.iter().filter_map(|it| self.partition(request, it, read));
                 let mut page = page("partitions", rows.collect(), self.limit, may);

@@ -12,7 +12,7 @@ use crate::slots::{self, Slot};
 use crate::storage::disks::Disks;
 use crate::world::machine::DATA_DIR;
 use crate::world::{MILLISECOND, World, sleep};
-use holdfast_controller::moves;
+use holdfast_fsm::command::{CompleteMove, PartitionRef};
 use holdfast_fsm::records::{Assignment, Owner};
 use holdfast_node::broker::Batch;
 use holdfast_node::node::copy::wanted;
@@ -230,7 +230,13 @@ impl Move {
             Some(command.attempt(world, self.slot.machine, TIMEOUT_MS).await.map(drop))
         } else {
             let Some(target) = machine_of(world, &self.to) else { return };
-            let command = moves::complete(row, *number, length, false);
+            let of = PartitionRef {
+                topic: row.topic.name.clone(),
+                incarnation: row.topic.incarnation,
+                partition: row.partition,
+            };
+            let completion = CompleteMove { of, incarnation: *number, length, forced: false };
+            let command = holdfast_fsm::Command::CompleteMove(completion);
             inside(world, target, async move |node| {
                 store::propose(&node, &command, Some(TIMEOUT_MS)).await.map(drop)
             })
