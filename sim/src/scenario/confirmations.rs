@@ -81,8 +81,8 @@ fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
     }
     driver.tell_of(leader, "still believes that it is the leader, and n1 sweeps");
     driver.world.sweep_now(R)?;
-    moving.until_copy_removed(driver)?;
-    driver.tell_of(M, "has removed its copy");
+    moving.leave_one_copy(driver)?;
+    driver.tell_of(M, "no longer has a copy");
     driver.take_stock()?;
     driver.world.run_for(SECOND)?;
     for node in off {

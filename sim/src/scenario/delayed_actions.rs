@@ -6,8 +6,8 @@
 use super::broker_losses::freeze_checkpoint;
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
 use super::variants::orders;
-use crate::broker::layout;
 use crate::broker::ledger::Place;
+use crate::broker::{Mode, layout};
 use crate::check::{Verdict, Violation};
 
 const R: usize = 0;
@@ -160,9 +160,20 @@ impl PendingMove {
         driver.complete_move(through, &self.place, self.moving, self.length, false)
     }
 
-    /// Waits until the old owner has removed its copy, which leaves only the new owner's.
-    pub(super) fn until_copy_removed(&self, driver: &mut ScenarioDriver) -> Verdict {
-        until_copy_removed(driver, self.owner, &self.place)
+    /// Leaves only the copy of the new owner, which the old owner cannot reach. Without the guard, the old owner removes
+    /// its copy. With it, the copy must stay, so a disk loses it instead.
+    pub(super) fn leave_one_copy(&self, driver: &mut ScenarioDriver) -> Verdict {
+        if driver.mode != Mode::On {
+            return until_copy_removed(driver, self.owner, &self.place);
+        }
+        driver.world.run_for(2 * SECOND)?;
+        let disk = driver.world.disk(self.owner);
+        if !layout::is_there(&disk, &self.place).is_ok_and(|is_there| is_there) {
+            let why = "the old owner has removed its copy without a response from the new one";
+            return Err(Violation::new("no-live-data-destroyed", why));
+        }
+        driver.tell_of(self.owner, "keeps its old copy, until its disk loses it");
+        layout::remove_place(&disk, &self.place).map_err(|why| off_plot(why.to_string()))
     }
 }
 
@@ -174,8 +185,8 @@ pub(super) fn suspended(driver: &mut ScenarioDriver) -> Verdict {
     driver.world.pause(R);
     driver.tell("n1 has copied the partition for a nearly complete move from n3, and is suspended");
     moving.complete(driver, L)?;
-    moving.until_copy_removed(driver)?;
-    driver.tell("the move is complete: n1 owns the partition, and n3 has removed its copy");
+    moving.leave_one_copy(driver)?;
+    driver.tell("the move is complete: n1 owns the partition, and n3 no longer has a copy");
     driver.world.run_for(60 * SECOND)?;
     driver.tell_of(R, "resumes after a minute with stale metadata, and sweeps first");
     driver.world.resume(R);
