@@ -136,14 +136,20 @@ fn a_single_voter_continues_after_finding_unrepairable_corruption() {
     let value = vec![b'x'; 2000];
     put_keys(dev.http, 60, &value);
     let data = dir.path().join("n1");
-    rot(&data, &hit(&data, 1));
+    let hit = hit(&data, 1);
+    // The scrub starts ten seconds after the node, and the writes may have taken longer.
+    let node = restart(&dev.kill("n1"));
+    eventually("it has replayed its log", || {
+        local_status(dev.http)?;
+        (http(dev.http, "GET", "/v1/kv/k59?level=local", b"").0 == 200).then_some(())
+    });
+    rot(&data, &hit);
     eventually("the scrub has found it", || {
         (metric(dev.http, "holdfast_log_scrub_damaged_total") == 1).then_some(())
     });
-    common::wait_for_log(&dir.path().join("n1.log"), "the only voter: it keeps running");
+    node.wait_for_line("its decision", |line| line.contains("the only voter: it keeps running"));
     assert_eq!(http(dev.http, "PUT", "/v1/kv/after", b"x").0, 200);
     assert_eq!(http(dev.http, "GET", "/v1/kv/k1", b"").1.as_bytes(), value);
-    dev.stop();
 }
 
 #[test]
