@@ -97,10 +97,8 @@ pub(crate) fn by_others<T>(world: &World, machine: &Machine, action: impl FnOnce
     }
     after_step(world, machine, !machine.disk().is_blown());
     let result = action();
-    let after = match machine.disk().is_blown() {
-        true => Instances::durable_on(machine),
-        false => Instances::on(machine),
-    };
+    let is_blown = machine.disk().is_blown();
+    let after = if is_blown { Instances::durable_on(machine) } else { Instances::on(machine) };
     let Removals { seen, lost_at } = &mut *world.removals.borrow_mut();
     let seen = seen.get_mut(&machine.number).expect("it has just been read");
     lost_at.extend(seen.instances.live.difference(&after.live).map(|id| (*id, world.now())));
