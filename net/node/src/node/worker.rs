@@ -223,7 +223,9 @@ impl Host for NodeHost {
             Event::Uncovered(place) => {
                 self.count("put_back");
                 self.has_put_back.store(true, Ordering::Relaxed);
-                tracing::warn!("took {place} out of the trash, because its owner has lost bytes");
+                tracing::warn!(
+                    "took {place} out of the trash, because it may no longer be covered"
+                );
             }
             Event::Reaped(place) => {
                 self.count("reaped");

@@ -83,7 +83,8 @@ pub async fn obstacle(
     match report {
         Ok(Uncovered { example: None, .. }) => Ok(None),
         Ok(Uncovered { count, example: Some(example), .. }) => Ok(Some(format!(
-            "{name} may have the only copy of some records, in {count} of its directories; {example}"
+            "{name} may have the only copy of some records; {example}. Old copies that are \
+             unchecked or not covered: {count}"
         ))),
         // Without a partition, there is no live topic whose records could be left behind.
         Err(_) if !has_partitions(node).await? => Ok(None),
