@@ -104,9 +104,9 @@ reasons! {
         /// The first thing that its copy lacks.
         gap: Gap,
     } = "uncovered":
-        "the owner {owner} {gap}, so this copy may have records that exist nowhere else: quarantined; if only \
-         indexes or retention differ, declare them in holdfast-ignore in the owner's directory, and otherwise \
-         recover the records and archive this copy";
+        "the owner {owner} {gap}, so this copy is quarantined. It may have records that exist nowhere else. \
+         If only indexes or retention differ, declare them in holdfast-ignore in the owner's directory, which \
+         `holdfast partition list` shows. Otherwise recover the records, and archive this copy";
     Behind {
         /// The attachment in the file.
         file: u64,

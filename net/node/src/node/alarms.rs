@@ -84,7 +84,8 @@ fn quarantine(kept: &[Kept]) -> Option<String> {
     let first = quarantined.first()?;
     let named = Vec::from_iter(quarantined.iter().take(NAMED_MAX).map(|it| describe(&it.place)));
     Some(format!(
-        "quarantined partition directories: {}, including {}. The first is kept because {}. {SEE_REPAIR}",
+        "quarantined partition directories: {}, including {}. The first is kept because {}. \
+         `holdfast status` on this node gives the reason for each",
         quarantined.len(),
         named.join(", "),
         first.why

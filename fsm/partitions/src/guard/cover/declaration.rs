@@ -42,6 +42,10 @@ impl Declaration {
         if !line.ends_with('\n') {
             return Err("has no line end, so it may be cut short; check it, and add one".into());
         }
+        // It could also be part of a file's name, so neither meaning is assumed.
+        if rule.split_whitespace().any(|word| word.starts_with('#')) {
+            return Err("has a comment after its rule; move it to a line of its own".into());
+        }
         if let Some(("before", name)) = rule.split_once(char::is_whitespace) {
             let (series, position) = locate(name.trim());
             if position == Position::default() {
@@ -153,6 +157,8 @@ mod tests {
         for (bytes, expected) in [
             (&b"*.index"[..], "line 1 has no line end"),
             (b"a\n*\n", "line 2 would exempt the records too"),
+            (b"*.index # no records\n", "line 1 has a comment after its rule"),
+            (b"before 2.log\t#retention\n", "line 1 has a comment after its rule"),
             (b"[a\n", "line 1 is not a pattern"),
             (b"before first\n", "without a number"),
             (b"\xff\n", "save it as UTF-8"),
