@@ -75,13 +75,13 @@ fn minority(driver: &mut ScenarioDriver, off: &[usize]) -> Verdict {
     let next = depose(driver, off)?;
     moving.complete(driver, next)?;
     driver.tell("the majority completes a move to n1, whose copy is now the authoritative one");
+    driver.tell_of(leader, "still believes that it is the leader, and n1 sweeps");
+    driver.world.sweep_now(R)?;
+    moving.leave_one_copy(driver)?;
     let believed = driver.world.status(R).and_then(|status| status.leader);
     if believed != Some(driver.world.member(leader)) {
         return Err(off_plot("n1 has already lost its leader"));
     }
-    driver.tell_of(leader, "still believes that it is the leader, and n1 sweeps");
-    driver.world.sweep_now(R)?;
-    moving.leave_one_copy(driver)?;
     driver.tell_of(M, "no longer has a copy");
     driver.take_stock()?;
     driver.world.run_for(SECOND)?;

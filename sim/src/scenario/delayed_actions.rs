@@ -6,7 +6,7 @@
 use super::broker_losses::freeze_checkpoint;
 use super::driver::{MILLI, SECOND, ScenarioDriver, off_plot};
 use super::variants::orders;
-use crate::broker::ledger::Place;
+use crate::broker::ledger::{PROPERTY, Place};
 use crate::broker::{Mode, layout};
 use crate::check::{Verdict, Violation};
 
@@ -166,11 +166,12 @@ impl PendingMove {
         if driver.mode != Mode::On {
             return until_copy_removed(driver, self.owner, &self.place);
         }
-        driver.world.run_for(2 * SECOND)?;
+        // Several comparisons time out meanwhile.
+        driver.world.run_for(10 * SECOND)?;
         let disk = driver.world.disk(self.owner);
-        if !layout::is_there(&disk, &self.place).is_ok_and(|is_there| is_there) {
+        if !layout::is_there(&disk, &self.place).map_err(|why| off_plot(why.to_string()))? {
             let why = "the old owner has removed its copy without a response from the new one";
-            return Err(Violation::new("no-live-data-destroyed", why));
+            return Err(Violation::new(PROPERTY, why));
         }
         driver.tell_of(self.owner, "keeps its old copy, until its disk loses it");
         layout::remove_place(&disk, &self.place).map_err(|why| off_plot(why.to_string()))
