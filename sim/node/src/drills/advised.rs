@@ -4,9 +4,9 @@ use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_dis
 use crate::check::copies::names;
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
-use crate::clients::bulk;
 use crate::clients::operator::{Command, archive, start_empty};
 use crate::clients::request::Request;
+use crate::clients::{bulk, leases};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -181,6 +181,9 @@ impl<'a> Advised<'a> {
         command.intend(world);
         if let Err(why) = command.attempt(world, 1, command.shortest_timeout_ms()).await {
             tracing::info!("OPERATOR interrupts {command:?}: {}", why.message);
+            if why.message.contains("Stop that broker") {
+                leases::stop_brokers(world).await;
+            }
         }
     }
 
@@ -215,7 +218,7 @@ pub(crate) async fn keep_copy_in_use(world: &Rc<World>) -> Result<(), String> {
     Ok(())
 }
 
-async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, String> {
+pub(super) async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, String> {
     let request = Request::by_owner(world, asked.number, Need::LastKnown);
     let step = request.send(async |service: &Service, cx: Context| service.next_step(&cx).await);
     step.await.map_err(|why| why.message)

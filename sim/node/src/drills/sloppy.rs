@@ -1,6 +1,7 @@
 //! Ends a seed with mistakes: more partitions move while their old owners come and go, and then a day passes.
 
 use super::Drill;
+use super::advised::next_step;
 use crate::check::acknowledged::partition_of_row;
 use crate::check::finish::{self, is_placed};
 use crate::clients::arguments::part;
@@ -13,6 +14,8 @@ use holdfast_consensus::Micros;
 use holdfast_fsm::records::Assignment;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
+use holdfast_service::next_step::NextStep;
+use holdfast_service::repair::Choices;
 
 const TOPIC: &str = "data-sloppy";
 const ROUNDS: usize = 3;
@@ -28,6 +31,7 @@ impl Drill<'_> {
             self.round(round, &part(&self.slot, round)).await;
         }
         if self.slot.one_in("drains", 2) {
+            self.keep_copies_in_use().await;
             drain(world, self.machine.number, false).await;
             resume(world, self.machine.number).await;
         }
@@ -35,6 +39,25 @@ impl Drill<'_> {
         world.brokers.set(Activity::Copying);
         self.pass_a_day(|| mistakes::lose_trashed_records(world, &self.slot)).await;
         finish::run(world).await;
+    }
+
+    /// No drain starts a move until the operator has chosen between an owner's copy and one from a disk that was declared
+    /// lost and has returned.
+    async fn keep_copies_in_use(&self) {
+        let world = self.world;
+        let choose = async || {
+            let NextStep::Choose { partition, .. } = next_step(world, self.machine).await? else {
+                return Ok(());
+            };
+            let rows = world.ledger.borrow().metadata.latest().assignments();
+            let row = rows.into_iter().find(|row| row.stamp.name == partition);
+            let owner = row.ok_or("the partition was deleted")?.owner.node;
+            tracing::info!("OPERATOR keeps the copy of {partition} on {owner}");
+            let nodes = [(partition.clone(), owner)].into();
+            Command::Repair(Choices { nodes, ..Choices::default() }).repeat(world).await;
+            Err(format!("{partition} still needs a choice"))
+        };
+        self.retry(choose).await;
     }
 
     fn row(&self, partition: usize) -> Option<Assignment> {

@@ -3,7 +3,7 @@
 //! The tape decides on one mistake for each move. Most of them bypass the library, which would prevent them.
 
 use super::{Activity, Segments, Transfer, append, copy_in, directory, machine_of};
-use crate::check::acknowledged::{Id, partition_of_row};
+use crate::check::acknowledged::{Id, Ids, ids, partition_of_row};
 use crate::check::removals;
 use crate::clients::operator::Command;
 use crate::clients::request::inside;
@@ -264,11 +264,17 @@ fn lose(world: &World, row: &Assignment, damage: impl FnOnce(&Segments) -> io::R
 }
 
 /// The disks of some owners lose a record of which the trash has an instance. Not every loss changes a file's size.
+/// Only the comparison at the end of a copy's day finds such a loss, so it needs a copy whose day is about to end.
 pub(crate) fn lose_trashed_records(world: &World, slot: &Slot) {
     if !world.setup.mistakes.includes(Method::Disk.name()) {
         return;
     }
     let trashed = removals::trashed(world);
+    let mut expiring = Ids::new();
+    for machine in &world.machines {
+        let names = machine.old_trash.borrow();
+        expiring.extend(names.iter().flat_map(|name| ids(copy_in(machine, "trash", name))));
+    }
     let rows = world.ledger.borrow().metadata.latest().assignments();
     for row in &rows {
         let records = directory(world, row, &row.owner).and_then(|it| it.read().ok());
@@ -278,10 +284,11 @@ pub(crate) fn lose_trashed_records(world: &World, slot: &Slot) {
         if records.is_empty() || slot.one_in(&purpose("spared"), 4) {
             continue;
         }
-        if slot.one_in(&purpose("truncation"), 2) {
+        let (first_offset, first_id) = records[0];
+        if slot.one_in(&purpose("truncation"), 2) || !expiring.contains(&first_id) {
             lose(world, row, |it| it.truncate(slot.pick(&purpose("offset"), &records).0));
         } else {
-            lose(world, row, |it| it.zero(records[0].0));
+            lose(world, row, |it| it.zero(first_offset));
         }
         world.mark("record-lost-during-the-day");
     }
