@@ -19,6 +19,8 @@ ORDER = ["put", "post", "patch", "get", "delete"]
 UNSURE = ["/v1/confirm"]
 # They answer nobody before there is an administrator: here their errors are checked.
 GUARDED = ("/v1/users", "/v1/roles", "/v1/tokens", "/v1/access")
+# Only members may call them, so they must reject this script.
+MEMBERS_ONLY = ("/v1/repair/compare", "/v1/repair/uncovered")
 # They change a partition that has an owner, or moves, and need others that take it: here their errors are checked.
 PLACED = ("/v1/partitions/", "/v1/nodes/")
 # It gives up all streams, and needs the number of their group: here its error is checked.
@@ -55,7 +57,9 @@ def wrong(base, document, path, method):
         body = (json.dumps(example) if kind == "application/json" else example).encode()
     status, kind, answer = call(method, base + path, body)
     print(f"{status} {method.upper()} {path}")
-    refused = status == 401 and path.startswith(GUARDED)
+    if path in MEMBERS_ONLY and status != 403:
+        return "it does not reject a caller that is no member"
+    refused = path in MEMBERS_ONLY or status == 401 and path.startswith(GUARDED)
     refused = refused or status in (400, 404, 409) and path.startswith(PLACED)
     refused = refused or status == 400 and (path, method) == ABANDON
     if status >= 400 and path not in UNSURE and not refused:
