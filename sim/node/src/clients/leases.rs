@@ -74,24 +74,6 @@ pub(crate) async fn finish(world: &Rc<World>) {
     }
 }
 
-/// The operator stops the brokers, which release the leases that a restored cluster has. The ledger does not follow that
-/// cluster, so their registrations come from its leader.
-pub(crate) async fn stop_brokers(world: &Rc<World>) {
-    let Some(machine) = members(world).find(|it| it.leads()) else { return };
-    for name in NODES {
-        let key = format!("_holdfast/{RECORD}{name}");
-        let row = machine.node().and_then(|node| node.view()?.kv_get(key.as_bytes()).ok()?.value);
-        let Some(row) = row else { continue };
-        let record: Value = serde_json::from_slice(&row.value).expect("a node has written it");
-        let fenced = body(json!({ "instance": record["instance"], "fence": row.modified }));
-        let release = async move |service: &Service, cx: Context| {
-            service.release_broker(&cx, (*name).to_owned(), fenced).await.map(drop)
-        };
-        let result = Request::by_owner(world, machine.number, Need::Current).send(release).await;
-        tracing::info!("OPERATOR stops the broker of {name}: {result:?}");
-    }
-}
-
 /// The members with this name. The last one counts, which is the voter during a replacement.
 fn named(at: At<'_>, node: &str) -> Vec<MemberId> {
     let Some(members) = at.log.configurations(at.index..=at.index).next() else { return vec![] };

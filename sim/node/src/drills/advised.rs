@@ -4,9 +4,9 @@ use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_dis
 use crate::check::copies::names;
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
+use crate::clients::bulk;
 use crate::clients::operator::{Command, archive, start_empty};
 use crate::clients::request::Request;
-use crate::clients::{bulk, leases};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -181,9 +181,6 @@ impl<'a> Advised<'a> {
         command.intend(world);
         if let Err(why) = command.attempt(world, 1, command.shortest_timeout_ms()).await {
             tracing::info!("OPERATOR interrupts {command:?}: {}", why.message);
-            if why.message.contains("Stop that broker") {
-                leases::stop_brokers(world).await;
-            }
         }
     }
 

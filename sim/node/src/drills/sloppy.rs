@@ -1,7 +1,7 @@
 //! Ends a seed with mistakes: more partitions move while their old owners come and go, and then a day passes.
 
 use super::Drill;
-use super::advised::next_step;
+use super::advised::{keep_copy_in_use, next_step};
 use crate::check::acknowledged::partition_of_row;
 use crate::check::finish::{self, is_placed};
 use crate::clients::arguments::part;
@@ -15,7 +15,6 @@ use holdfast_fsm::records::Assignment;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
 use holdfast_service::next_step::NextStep;
-use holdfast_service::repair::Choices;
 
 const TOPIC: &str = "data-sloppy";
 const ROUNDS: usize = 3;
@@ -41,21 +40,14 @@ impl Drill<'_> {
         finish::run(world).await;
     }
 
-    /// No drain starts a move until the operator has chosen between an owner's copy and one from a disk that was declared
-    /// lost and has returned.
+    /// Makes every choice that would hold a drain back.
     async fn keep_copies_in_use(&self) {
-        let world = self.world;
         let choose = async || {
-            let NextStep::Choose { partition, .. } = next_step(world, self.machine).await? else {
-                return Ok(());
-            };
-            let rows = world.ledger.borrow().metadata.latest().assignments();
-            let row = rows.into_iter().find(|row| row.stamp.name == partition);
-            let owner = row.ok_or("the partition was deleted")?.owner.node;
-            tracing::info!("OPERATOR keeps the copy of {partition} on {owner}");
-            let nodes = [(partition.clone(), owner)].into();
-            Command::Repair(Choices { nodes, ..Choices::default() }).repeat(world).await;
-            Err(format!("{partition} still needs a choice"))
+            keep_copy_in_use(self.world).await?;
+            match next_step(self.world, self.machine).await? {
+                step @ NextStep::Choose { .. } => Err(format!("the next step is still: {step}")),
+                _ => Ok(()),
+            }
         };
         self.retry(choose).await;
     }
