@@ -231,3 +231,30 @@ fn a_restore_ignores_what_a_broker_has_closed_and_the_old_copies_go_afterwards()
     until_retired(&old);
     next_step(&trio, "none");
 }
+
+#[test]
+fn a_copy_stays_in_the_trash_while_a_restore_names_an_outdated_owner() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let (mut trio, old) = orders(dir.path());
+    write(&old, "segment-1", "z");
+    let second = Move::start(&trio, 1, "abcd").complete(&trio);
+    write(&second, "holdfast-ignore", "before segment-2\n");
+    until_retired(&old);
+    trio.must(&["export", text(&image)]);
+    let third = Move::start(&trio, 2, "abcd");
+    write(&third.target, "holdfast-ignore", "before segment-2\n");
+    third.complete(&trio);
+    until_retired(&second);
+    trio.stop_all();
+    (0..3).for_each(|node| drop(done(&restore(&trio, node, &[text(&image)]))));
+    trio.start_all();
+    next_step(&trio, "repair");
+    // That is longer than the interval between two checks of the trash.
+    sleep(Duration::from_secs(70));
+    assert!(!disk::exists(&old));
+    done(&run(&trio, "partition repair --yes"));
+    assert_eq!(records(&trio, 2, "orders"), b"abcd");
+    next_step(&trio, "none");
+}

@@ -52,6 +52,16 @@ pub(crate) fn are_honoured(world: &World, log: &Log) -> Result<(), String> {
     Ok(())
 }
 
+/// The longest time for which a broker's lease can still hold back a repair.
+pub(crate) fn longest(world: &World) -> Micros {
+    let log = &world.ledger.borrow().metadata;
+    let is_leased =
+        |node: &str| log.value(format!("_holdfast/{LEASE}{node}").as_bytes(), log.end()).is_some();
+    let records = log.records_in(RECORD, log.end());
+    let leased = records.into_iter().filter(|(node, _)| is_leased(node));
+    leased.map(|(_, record)| number(record, "lease_ms") * MILLISECOND).max().unwrap_or(0)
+}
+
 /// Removes all registrations, because a node whose broker is dead gets no partitions.
 pub(crate) async fn finish(world: &Rc<World>) {
     let forget_all = async || {

@@ -4,9 +4,9 @@ use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_dis
 use crate::check::copies::names;
 use crate::check::finish::{eventually, is_ready, members};
 use crate::check::quota;
-use crate::clients::bulk;
 use crate::clients::operator::{Command, archive, start_empty};
 use crate::clients::request::Request;
+use crate::clients::{bulk, leases};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// The time for a whole procedure.
+/// The time for a whole procedure, apart from the wait for a broker's lease.
 const WITHIN: Micros = 90 * SECOND;
 const PAUSE: Micros = 400 * MILLISECOND;
 
@@ -58,7 +58,7 @@ impl<'a> Advised<'a> {
             self.take(step.clone()).await;
             Err(format!("the next step is still: {step}"))
         };
-        eventually(world, ("placement", WITHIN), take_step).await;
+        eventually(world, ("placement", WITHIN + leases::longest(world)), take_step).await;
     }
 
     fn note_losses(&self, asked: &Machine, step: &NextStep) -> Result<(), String> {

@@ -214,6 +214,17 @@ impl Comparison {
         }
     }
 
+    /// A restored placement may be outdated, and name a node that has since given the partition away. A copy in the trash
+    /// then waits there for the repair. Once it has left the trash, the owner's retention could never release it again.
+    fn without_owners_copy(&self) -> Keep {
+        let is_restored = self.basis.successor.placed.epoch != self.basis.state.state_epoch;
+        if is_restored && self.coverage.area == Area::Trash {
+            let owner = &self.basis.owner.node;
+            return Keep::NoOwner(format!("the restored owner {owner} has no copy"));
+        }
+        uncovered(&self.basis, Gap::NoCopy)
+    }
+
     fn check<D: Disk>(
         &mut self,
         storage: &PartitionStorage<D>,
@@ -222,7 +233,7 @@ impl Comparison {
         let (question, extents) = self.open.take().ok_or(Keep::StrangeReply)?;
         let findings = match protocol::report(&question, response)? {
             Report::Extents(findings) if findings.len() == extents.len() => findings,
-            Report::NoCopy => return Err(uncovered(&self.basis, Gap::NoCopy)),
+            Report::NoCopy => return Err(self.without_owners_copy()),
             Report::BadDeclaration(why) => {
                 return Err(uncovered(&self.basis, protocol::bad_declaration(why)));
             }
