@@ -1,5 +1,6 @@
 //! The state of an in-memory disk: its durable and its unsynced bytes and names.
 
+use super::calls::{Calls, Method};
 use super::names::{self, NameOp};
 use super::rot::WriteFault;
 use super::zeros::resize_zeroed;
@@ -185,6 +186,7 @@ pub(super) struct Image {
     pub(super) used: u64,
     /// Each failure, with the number of matching operations that succeed before it.
     pub(super) planned: Vec<(Op, String, u64)>,
+    pub(super) calls: Option<Calls>,
     pub(super) write_faults: Vec<(WriteFault, String)>,
     pub(super) counts: DiskCounts,
     pub(super) hash: u64,
@@ -301,6 +303,7 @@ impl Image {
         self.locks.clear();
         self.fuse = None;
         self.planned.clear();
+        self.calls = None;
         self.write_faults.clear();
         self.crash_points = None;
         self.handles.clear();
@@ -353,6 +356,7 @@ impl Image {
     fn mutate(&mut self, op: Op, path: impl Fn(&Self) -> String, hash: u64) -> io::Result<()> {
         self.check_alive()?;
         self.planned(op, &path)?;
+        self.on_call(Method::Op(op), &path)?;
         self.record_crash_point(op, path);
         if let Some(left) = &mut self.fuse {
             *left -= 1;
@@ -411,7 +415,7 @@ impl Image {
     }
 
     /// Path of a file, for messages and planned failures only.
-    fn path_of(&self, ino: Ino) -> String {
+    pub(super) fn path_of(&self, ino: Ino) -> String {
         let found = self.names.iter().find(|(_, node)| **node == Node::File(ino));
         found.map_or_else(|| "(unlinked)".to_owned(), |(path, _)| path.clone())
     }
@@ -437,7 +441,10 @@ impl Image {
                 ));
             }
             (Mode::CreateNew, false) => self.create(path)?,
-            (Mode::Read | Mode::Write, _) => self.file_at(path)?,
+            (Mode::Read | Mode::Write, _) => {
+                self.on_call(Method::Open, |_| path.to_owned())?;
+                self.file_at(path)?
+            }
         };
         *self.handles.entry(ino).or_default() += 1;
         Ok(ino)

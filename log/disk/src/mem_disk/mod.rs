@@ -17,6 +17,7 @@
 //! - **Failed operations** ([`MemDisk::fail_next`]). The operation returns an I/O error. After a
 //!   failed sync the bytes are still readable and a later sync succeeds without writing them, so a
 //!   power loss may lose them. They must be written again.
+//! - **Wrong reads** ([`MemDisk::read_zeros`]). Reads succeed and return zeros, although no byte has changed.
 //! - **Full disk** ([`MemDisk::set_budget`]). An operation that would take the total file length
 //!   over the budget returns `StorageFull`. With less than a sector left, so does creating or
 //!   renaming a file or directory. Raising the budget restores space. A quota behaves the same with
@@ -34,6 +35,7 @@
 //! guarantees only that content is durable after `fdatasync`, and names after `fsync` of the
 //! directory.
 
+mod calls;
 mod crash;
 #[cfg(test)]
 mod dir_tests;
@@ -47,6 +49,8 @@ mod zeros;
 
 use crate::{Disk, DiskFile, Mode};
 use bytes::Bytes;
+#[doc(hidden)]
+pub use calls::{Call, CallFault, CallLog, Method};
 pub use crash::{KeepAll, LoseAll, PowerLoss, RandomLoss, SectorFate};
 use image::{Image, Ino};
 pub use points::{Coverage, CrashPoint, Outcome, Reach, Visit};
@@ -272,9 +276,11 @@ impl MemDisk {
         self.image().planned.push((op, path_part.to_owned(), successes));
     }
 
-    /// Cancels every pending [`MemDisk::fail_next`].
+    /// Cancels every pending [`MemDisk::fail_next`], and ends the wrong reads.
     pub fn clear_failures(&self) {
-        self.image().planned.clear();
+        let mut image = self.image();
+        image.planned.clear();
+        image.calls = None;
     }
 
     /// Operations so far.
@@ -331,7 +337,10 @@ impl Disk for MemDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.image().list(&self.full_path(dir))
+        let dir = self.full_path(dir);
+        let mut image = self.image();
+        image.on_call(Method::List, |_| dir.to_string())?;
+        image.list(&dir)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -347,7 +356,10 @@ impl Disk for MemDisk {
     }
 
     fn is_dir(&self, path: &str) -> io::Result<bool> {
-        self.image().is_dir(&self.full_path(path))
+        let path = self.full_path(path);
+        let mut image = self.image();
+        image.on_call(Method::Stat, |_| path.to_string())?;
+        image.is_dir(&path)
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
@@ -422,7 +434,9 @@ impl MemFile {
 #[doc(hidden)]
 impl DiskFile for MemFile {
     fn len(&self) -> io::Result<u64> {
-        self.disk.image().len(self.ino)
+        let mut image = self.disk.image();
+        let seems_empty = image.on_call(Method::Len, |image| image.path_of(self.ino))?;
+        if seems_empty { Ok(0) } else { image.len(self.ino) }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -446,9 +460,7 @@ impl DiskFile for MemFile {
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let mut image = self.disk.image();
-        into.copy_from_slice(image.read(self.ino, offset, into.len())?);
-        Ok(())
+        self.disk.image().read_into(self.ino, offset, into)
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
