@@ -40,6 +40,8 @@ struct Restoring {
 
 impl Restore {
     pub(crate) fn new(store: Store, path: String, label: SnapshotMeta) -> Self {
+        // No client waits for this member's log, and a slow disk would prolong the install by each further sync.
+        store.sync_only_at_commits();
         Self(Box::new(Restoring {
             store,
             path,

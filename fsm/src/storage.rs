@@ -212,6 +212,11 @@ impl<M: Meta> Engine<M> {
         self.file.io.scrub(offset, bytes).map_err(|e| backend::file_fault("scrub the store", &e))
     }
 
+    /// Makes a durable commit sync only at its end. The caller commits often enough.
+    pub(crate) fn sync_only_at_commits(&self) {
+        self.file.io.paces_syncs.store(false, std::sync::atomic::Ordering::Relaxed);
+    }
+
     pub(crate) fn gate(&self) -> &Arc<Gate> {
         &self.file.gate
     }

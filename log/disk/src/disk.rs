@@ -179,9 +179,17 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// # Errors
     /// As [`DiskFile::read_at`].
     fn share(&self, offset: u64, len: usize) -> io::Result<Bytes>;
-    /// Advises the system to drop these bytes from its cache, so that the next read goes to the
-    /// device. The system may ignore the advice.
-    fn forget(&self, _offset: u64, _len: u64) {}
+    /// Like [`DiskFile::read_at`], but bypasses the system's cache where the system allows that.
+    ///
+    /// # Errors
+    /// As [`DiskFile::read_at`].
+    fn read_from_device(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_at(offset, into)
+    }
+    /// The end of the hole at `offset`. It is `offset` itself if that is in no hole, or if the system cannot tell.
+    fn skip_hole(&self, offset: u64) -> u64 {
+        offset
+    }
     /// True if bytes returned by [`DiskFile::share`] may still be in use. The file must not be
     /// overwritten while they are. A file that cannot tell returns true and is never reused.
     fn is_shared(&self) -> bool {

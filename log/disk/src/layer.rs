@@ -215,9 +215,13 @@ pub trait FileLayer: Send + Sync + Debug + 'static {
     fn share(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         self.below().share(offset, len)
     }
-    /// As [`DiskFile::forget`].
-    fn forget(&self, offset: u64, len: u64) {
-        self.below().forget(offset, len);
+    /// As [`DiskFile::read_from_device`].
+    fn read_from_device(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.below().read_from_device(offset, into)
+    }
+    /// As [`DiskFile::skip_hole`].
+    fn skip_hole(&self, offset: u64) -> u64 {
+        self.below().skip_hole(offset)
     }
     /// As [`DiskFile::is_shared`].
     fn is_shared(&self) -> bool {
@@ -263,8 +267,11 @@ impl<L: FileLayer> DiskFile for L {
     fn share(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         FileLayer::share(self, offset, len)
     }
-    fn forget(&self, offset: u64, len: u64) {
-        FileLayer::forget(self, offset, len);
+    fn read_from_device(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        FileLayer::read_from_device(self, offset, into)
+    }
+    fn skip_hole(&self, offset: u64) -> u64 {
+        FileLayer::skip_hole(self, offset)
     }
     fn is_shared(&self) -> bool {
         FileLayer::is_shared(self)

@@ -6,6 +6,8 @@
 )]
 
 mod dir_id;
+#[cfg(target_os = "linux")]
+mod direct;
 mod inode;
 mod map;
 mod private;
@@ -534,10 +536,18 @@ impl DiskFile for SystemFile {
     }
 
     #[cfg(target_os = "linux")]
-    fn forget(&self, offset: u64, len: u64) {
-        use rustix::fs::{Advice, fadvise};
-        // The kernel keeps pages that are dirty, or mapped and in use.
-        fadvise(&self.file, offset, std::num::NonZeroU64::new(len), Advice::DontNeed).ok();
+    fn read_from_device(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.with_context("read", direct::read(&self.file, offset, into))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn skip_hole(&self, offset: u64) -> u64 {
+        match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(data) => data,
+            // No data follows.
+            Err(rustix::io::Errno::NXIO) => self.len().unwrap_or(0).max(offset),
+            Err(_) => offset,
+        }
     }
 
     fn is_shared(&self) -> bool {

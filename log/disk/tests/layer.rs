@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Debug)]
 struct Custom {
     disk: MemDisk,
-    forgotten: Arc<AtomicU64>,
+    device_offset: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
 struct CustomFile {
     file: MemFile,
-    forgotten: Arc<AtomicU64>,
+    device_offset: Arc<AtomicU64>,
 }
 
 impl DiskLayer for Custom {
@@ -29,7 +29,7 @@ impl DiskLayer for Custom {
     }
     fn open(&self, path: &str, mode: Mode) -> io::Result<CustomFile> {
         let file = self.disk.open(path, mode)?;
-        Ok(CustomFile { file, forgotten: Arc::clone(&self.forgotten) })
+        Ok(CustomFile { file, device_offset: Arc::clone(&self.device_offset) })
     }
     fn lanes(&self) -> usize {
         3
@@ -45,8 +45,12 @@ impl FileLayer for CustomFile {
     fn below(&self) -> &MemFile {
         &self.file
     }
-    fn forget(&self, offset: u64, len: u64) {
-        self.forgotten.fetch_add(offset + len, Ordering::Relaxed);
+    fn read_from_device(&self, offset: u64, _: &mut [u8]) -> io::Result<()> {
+        self.device_offset.store(offset, Ordering::Relaxed);
+        Ok(())
+    }
+    fn skip_hole(&self, offset: u64) -> u64 {
+        offset + 2
     }
 }
 
@@ -78,7 +82,7 @@ impl FileLayer for PlainFile {
 }
 
 fn plain() -> Plain {
-    Plain(Custom { disk: MemDisk::new(), forgotten: Arc::default() })
+    Plain(Custom { disk: MemDisk::new(), device_offset: Arc::default() })
 }
 
 /// Runs every required operation and returns the bytes read.
@@ -125,6 +129,6 @@ fn layer_forwards_defaulted_operations() {
     assert_eq!(Disk::permits(&disk, "a").expect_err("refused below").to_string(), "a");
     let file = Disk::open(&disk, "a", Mode::CreateNew).expect("no faults");
     assert!(!DiskFile::is_shared(&file), "a disk in memory gives out copies");
-    DiskFile::forget(&file, 40, 2);
-    assert_eq!(disk.0.forgotten.load(Ordering::Relaxed), 42);
+    DiskFile::read_from_device(&file, DiskFile::skip_hole(&file, 40), &mut []).expect("no faults");
+    assert_eq!(disk.0.device_offset.load(Ordering::Relaxed), 42);
 }

@@ -356,6 +356,12 @@ impl<'f, F: DiskFile> Scanner<'f, F> {
         Self { window: Window::new(file, limit), unique, limit, cursor }
     }
 
+    /// Makes it bypass the system's cache.
+    pub(crate) fn on_device(mut self) -> Self {
+        self.window.read = F::read_from_device;
+        self
+    }
+
     /// Reads the next record. The cursor advances only for [`Step::Record`].
     pub(crate) fn step(&mut self) -> io::Result<Step> {
         let mut at = self.cursor;
@@ -468,6 +474,7 @@ impl<'f, F: DiskFile> Scanner<'f, F> {
 /// A buffer over positioned reads.
 struct Window<'f, F> {
     file: &'f F,
+    read: fn(&F, u64, &mut [u8]) -> io::Result<()>,
     limit: u64,
     start: u64,
     buffer: Vec<u8>,
@@ -477,7 +484,7 @@ impl<'f, F: DiskFile> Window<'f, F> {
     const AHEAD: u64 = 256 << 10;
 
     fn new(file: &'f F, limit: u64) -> Self {
-        Self { file, limit, start: 0, buffer: Vec::new() }
+        Self { file, read: F::read_at, limit, start: 0, buffer: Vec::new() }
     }
 
     /// `len` bytes at `offset`; the caller has checked that they are before the limit.
@@ -493,7 +500,7 @@ impl<'f, F: DiskFile> Window<'f, F> {
             }
             self.buffer.truncate(want);
             // A later call must not mistake the partly filled buffer for file content.
-            if let Err(e) = self.file.read_at(offset, &mut self.buffer) {
+            if let Err(e) = (self.read)(self.file, offset, &mut self.buffer) {
                 self.buffer.clear();
                 return Err(e);
             }

@@ -10,8 +10,7 @@
 //! the readers' table with the writer. It references a segment for at most one step. If compaction
 //! releases the segment during that step, the file is deleted instead of recycled.
 //!
-//! The kernel does not evict pages that are mapped and in use. For those pages, the scrub verifies
-//! the page cache instead of the device.
+//! It reads from the device, because the page cache would hide corruption until the next boot.
 
 use crate::disk::{Disk, DiskFile};
 use crate::format::position::align_up;
@@ -170,7 +169,7 @@ impl<D: Disk> Scrub<D> {
     fn header(&mut self, segment: &Segment<D::File>, done: &mut Scrubbed) -> Stage {
         for offset in [0, HEADER_COPY] {
             let mut head = [0; HEADER_LEN];
-            let why = match segment.file.read_at(offset, &mut head) {
+            let why = match segment.file.read_from_device(offset, &mut head) {
                 Err(e) => e.to_string(),
                 Ok(()) if SegmentHeader::decode(&head) == Ok(segment.header) => continue,
                 Ok(()) => "this copy of the segment's header does not verify".to_owned(),
@@ -194,7 +193,8 @@ impl<D: Disk> Scrub<D> {
         let to = align_up(search.from.saturating_add(budget)).min(end);
         let before = if search.from == search.start { search.start } else { search.from - 1 };
         let cursor = Cursor { offset: before, chain: 0, batch_end: before };
-        let mut scanner = Scanner::new(&segment.file, segment.header.unique, cursor, to);
+        let mut scanner =
+            Scanner::new(&segment.file, segment.header.unique, cursor, to).on_device();
         // Treat a read error as no batch found.
         let next = scanner.resync().unwrap_or(false).then_some(scanner.cursor);
         let upto = next.map_or(to, |cursor| cursor.offset);
@@ -287,8 +287,7 @@ fn records<F: DiskFile>(
     done: &mut Scrubbed,
 ) -> Stage {
     let end = segment.published();
-    segment.file.forget(cursor.offset, budget);
-    let mut scanner = Scanner::new(&segment.file, segment.header.unique, cursor, end);
+    let mut scanner = Scanner::new(&segment.file, segment.header.unique, cursor, end).on_device();
     let next = loop {
         if scanner.cursor.offset - cursor.offset >= budget {
             break Stage::Records(scanner.cursor);
@@ -318,7 +317,7 @@ fn entry_error<F: DiskFile>(
     at: &EntryLocation,
 ) -> Option<String> {
     let mut record = vec![0; usize::try_from(at.size).unwrap_or_default()];
-    if let Err(e) = segment.file.read_at(at.offset, &mut record) {
+    if let Err(e) = segment.file.read_from_device(at.offset, &mut record) {
         return Some(e.to_string());
     }
     let same = |header: Header| {

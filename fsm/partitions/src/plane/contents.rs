@@ -17,8 +17,6 @@ const ENTRIES_MAX: usize = 100_000;
 const DECLARATION_MAX: u64 = 1 << 20;
 /// The size of one read, in bytes.
 const BUFFER: u64 = 256 << 10;
-/// The kernel drops only whole units of its cache, which can be this large.
-const CACHE_UNIT: u64 = 2 << 20;
 
 /// The SHA-256 hash of some bytes.
 pub(crate) type Hash = [u8; 32];
@@ -136,9 +134,6 @@ impl<D: Disk> PartitionStorage<D> {
         let file = self.disk.open(&format!("{dir}/{path}"), Mode::Read)?;
         if from == ReadFrom::Device {
             file.sync()?;
-            // After a failed sync, the cache can have bytes that the device lacks, and later syncs still succeed.
-            let start = bytes.start - bytes.start % CACHE_UNIT;
-            file.forget(start, bytes.end.next_multiple_of(CACHE_UNIT) - start);
         }
         let mut hasher = Sha256::new();
         let mut buffer = Vec::new();
@@ -146,7 +141,11 @@ impl<D: Disk> PartitionStorage<D> {
         while offset < bytes.end {
             let len = BUFFER.min(bytes.end - offset);
             buffer.resize(usize::try_from(len).map_err(io::Error::other)?, 0);
-            file.read_at(offset, &mut buffer)?;
+            match from {
+                // After a failed sync, the cache can have bytes that the device lacks, and later syncs still succeed.
+                ReadFrom::Device => file.read_from_device(offset, &mut buffer)?,
+                ReadFrom::Cache => file.read_at(offset, &mut buffer)?,
+            }
             hasher.update(&buffer);
             offset += len;
         }

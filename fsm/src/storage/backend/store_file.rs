@@ -6,6 +6,7 @@
 //!
 //! Invariant: the disk has seen a prefix of redb's operations, which is a state that a crash could leave.
 
+use super::checksums::BLOCK;
 use super::{Checksums, Gate, unreadable};
 use crate::storage::ballast::SpareSpace;
 use holdfast_log::disk::{DiskFile, is_full};
@@ -33,6 +34,8 @@ pub(crate) struct StoreFile {
     pub(crate) checksums: Checksums,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
+    /// False if the file's owner paces the syncs.
+    pub(crate) paces_syncs: AtomicBool,
     /// Bytes that redb has written since the file was opened.
     written: AtomicU64,
     /// Space that is released if the disk is full. For a file without it, a full disk is an error.
@@ -63,6 +66,7 @@ impl StoreFile {
             gate,
             checksums,
             unsynced,
+            paces_syncs: AtomicBool::new(true),
             written,
             spare,
             is_buffering,
@@ -115,9 +119,10 @@ impl StoreFile {
             .or_else(|e| if is_full(&e) { Ok(()) } else { Err(e) })
     }
 
-    /// Reads up to `bytes` at `offset` from the device, and verifies them. Returns the offset after them, or `None` at the
-    /// end of the file.
+    /// Reads up to `bytes` after any hole at `offset` from the device, and verifies them. Returns the offset after them, or
+    /// `None` at the end of the file.
     pub(crate) fn scrub(&self, offset: u64, bytes: u64) -> io::Result<Option<u64>> {
+        let offset = self.file.skip_hole(offset) / BLOCK as u64 * BLOCK as u64;
         // A concurrent write can cause a mismatch. Only then is it worth making the writers wait.
         self.verify_stored(offset, bytes).or_else(|_| {
             let _at_rest = self.change_lock.write().unwrap_or_else(PoisonError::into_inner);
@@ -135,8 +140,7 @@ impl StoreFile {
             return Ok(None);
         }
         let mut piece = vec![0; usize::try_from(len).map_err(io::Error::other)?];
-        self.file.forget(offset, len);
-        self.file.read_at(offset, &mut piece).map_err(unreadable)?;
+        self.file.read_from_device(offset, &mut piece).map_err(unreadable)?;
         self.checksums.verify_confirmed(offset, &piece).map(|()| Some(offset + len))
     }
 
@@ -202,7 +206,8 @@ impl StoreFile {
 
     /// Syncs the file if redb has written many bytes since the last sync.
     pub(crate) fn sync_if_due(&self) -> io::Result<()> {
-        let is_due = self.unsynced.load(Ordering::Acquire) > UNSYNCED_MAX;
+        let is_due = self.unsynced.load(Ordering::Acquire) > UNSYNCED_MAX
+            && self.paces_syncs.load(Ordering::Relaxed);
         if is_due { self.sync_through() } else { Ok(()) }
     }
 
@@ -278,6 +283,9 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        let is_header = offset + data.len() as u64 <= BLOCK as u64;
+        let is_aligned = offset.is_multiple_of(BLOCK as u64) && data.len().is_multiple_of(BLOCK);
+        assert!(is_header || is_aligned, "the checksums rely on redb writing whole blocks");
         let _changing = self.0.change_lock.read().unwrap_or_else(PoisonError::into_inner);
         self.0.submit(&Op::Write(offset, data))?;
         self.0.checksums.record(offset, data);

@@ -112,7 +112,8 @@ impl DiskFile for RealFile {
         fn write_at(offset: u64, data: &[u8]) -> io::Result<()>;
         fn sync() -> io::Result<()>;
         fn share(offset: u64, len: usize) -> io::Result<Bytes>;
-        fn forget(offset: u64, len: u64) -> ();
+        fn read_from_device(offset: u64, into: &mut [u8]) -> io::Result<()>;
+        fn skip_hole(offset: u64) -> u64;
         fn is_shared() -> bool;
     }
 }

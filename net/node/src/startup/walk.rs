@@ -21,6 +21,8 @@ const POLL: Pause = Pause { least: Duration::from_millis(250), while_idle: Durat
 /// The time between two scrubs is at least the cooldown of a standing snapshot, and at most that of the log's scrub.
 const REST_MIN: Micros = 4_000_000;
 const REST_MAX: Micros = 3_600_000_000;
+/// After a pass, the scrub rests for this many times as long. Heavy writes would otherwise keep it running.
+const REST_FACTOR: Micros = 4;
 
 /// Starts the scans. `metadata` is the view of that group.
 pub(super) fn start(node: &Arc<Node>, metadata: View) -> Periodic {
@@ -57,6 +59,12 @@ struct Scanner {
     scrubbed: Option<u64>,
     /// When the last scan ended, or a scrub last became due.
     rested_since: Micros,
+    /// A scrub has become due since the last one began.
+    is_due: bool,
+    /// When the last scrub began.
+    began_at: Micros,
+    /// No scrub begins before this time.
+    rests_until: Micros,
     last_error: String,
 }
 
@@ -68,6 +76,9 @@ impl Scanner {
             may_scrub,
             scrubbed: None,
             rested_since: clock::now(),
+            is_due: false,
+            began_at: 0,
+            rests_until: 0,
             last_error: String::new(),
         }
     }
@@ -109,10 +120,17 @@ impl Scanner {
         if rest >= REST_MAX || rest >= REST_MIN && view.is_scrub_due() {
             view.remeasure()?;
             self.rested_since = clock::now();
-            offset = offset.or(self.may_scrub.then_some(0));
+            self.is_due = self.may_scrub;
+        }
+        if offset.is_none() && self.is_due && clock::now() >= self.rests_until {
+            self.is_due = false;
+            self.began_at = clock::now();
+            offset = Some(0);
         }
         if let Some(offset) = offset {
             self.scrubbed = view.scrub(offset)?;
+            let now = clock::now();
+            self.rests_until = now + REST_MAX.min(REST_FACTOR * (now - self.began_at));
         }
         Ok(())
     }
