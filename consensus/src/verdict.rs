@@ -5,6 +5,9 @@
 //!
 //! Invariant: a hash is agreed only if witnesses that are a majority of the voters have it, or if all voters have it and
 //! no witness has reported another. So a damaged state does not gain a majority by being copied.
+//!
+//! Invariant: the second case ends a dispute only after a membership change. Without one, the member that had the other
+//! state has merely lost it.
 
 use crate::quorum::reached;
 use crate::types::{Index, MemberId, Membership};
@@ -17,6 +20,33 @@ pub struct Standing {
     pub is_copy: bool,
     /// The states differed at this entry, and no comparison has found the right one since.
     pub disputed_at: Option<Index>,
+}
+
+impl Standing {
+    /// True if the state is evidence in a dispute, so that nothing but a replay of the log may replace it.
+    #[must_use]
+    pub const fn is_evidence(&self) -> bool {
+        self.disputed_at.is_some() && !self.is_copy
+    }
+}
+
+/// What suffices for an agreement.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Basis {
+    /// Only witnesses that are a majority of the voters.
+    Witnesses,
+    /// Those, or all voters, even if they have copies.
+    Unanimity,
+}
+
+impl Basis {
+    /// The basis while this dispute is open, for a configuration that the entry `configured_at` has established.
+    #[must_use]
+    pub fn of(disputed_at: Option<Index>, members: &Membership, configured_at: Index) -> Self {
+        // A dispute takes two members, so it is older than a configuration of one.
+        let is_unchanged = disputed_at >= Some(configured_at) && members.names.len() > 1;
+        if is_unchanged { Self::Witnesses } else { Self::Unanimity }
+    }
 }
 
 /// What one member has computed.
@@ -37,34 +67,42 @@ pub enum Verdict<H = u64> {
     Disputed,
 }
 
+/// The hash that witnesses who are a majority of the voters have reported. No further report can overturn it.
+#[must_use]
+pub fn witnessed<H: Copy + Eq>(
+    members: &Membership,
+    reports: &BTreeMap<MemberId, Report<H>>,
+) -> Option<H> {
+    let is_witnessed = |hash: &H| {
+        let witness = Report { hash: *hash, is_witness: true };
+        reached(members, |member| u64::from(reports.get(&member) == Some(&witness))) == 1
+    };
+    reports.values().map(|report| report.hash).find(is_witnessed)
+}
+
 /// A member without a report abstains. Returns `None` if the reports neither differ nor suffice.
-///
-/// While more reports are expected, it finds only a hash that they cannot overturn.
 #[must_use]
 pub fn decide<H: Copy + Eq>(
     members: &Membership,
     reports: &BTreeMap<MemberId, Report<H>>,
-    expects_more: bool,
+    basis: Basis,
 ) -> Option<Verdict<H>> {
+    if let Some(hash) = witnessed(members, reports) {
+        return Some(Verdict::Agreed(hash));
+    }
     // A learner does not vote, but it may have the only correct state.
     let counts = |(member, report): &(&MemberId, &Report<H>)| {
         members.is_voter(**member) || report.is_witness
     };
-    let hashes = Vec::from_iter(reports.iter().filter(counts).map(|(_, report)| report.hash));
-    let is_witnessed = |hash: &&H| {
-        let witness = Report { hash: **hash, is_witness: true };
-        reached(members, |member| u64::from(reports.get(&member) == Some(&witness))) == 1
-    };
-    if let Some(hash) = hashes.iter().find(is_witnessed) {
-        return Some(Verdict::Agreed(*hash));
-    }
-    let first = *hashes.first().filter(|_| !expects_more)?;
-    if hashes.iter().any(|hash| *hash != first) {
+    let mut hashes = reports.iter().filter(counts).map(|(_, report)| report.hash);
+    let first = hashes.next()?;
+    if hashes.any(|hash| hash != first) {
         return Some(Verdict::Disputed);
     }
     // If every voter has reported, none has another state that could be the right one.
     let abstains = |member: &MemberId| members.is_voter(*member) && !reports.contains_key(member);
-    (!members.members().iter().any(abstains)).then_some(Verdict::Agreed(first))
+    let is_unanimous = basis == Basis::Unanimity && !members.members().iter().any(abstains);
+    is_unanimous.then_some(Verdict::Agreed(first))
 }
 
 #[cfg(test)]
@@ -84,7 +122,7 @@ mod tests {
     fn of_three(reports: &[Option<Report>]) -> Option<Verdict> {
         let voters = Membership::of_voters((1..=3).map(|id| (MemberId(id), format!("n{id}"))));
         let reports = (1..).zip(reports).filter_map(|(id, it)| Some((MemberId(id), (*it)?)));
-        decide(&voters, &reports.collect(), false)
+        decide(&voters, &reports.collect(), Basis::Unanimity)
     }
 
     #[test]

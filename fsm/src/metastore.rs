@@ -16,7 +16,7 @@ use crate::notice::{Notice, Observer};
 use crate::records::Counts;
 use crate::restore::Restore;
 use crate::storage::backend::Gate;
-use crate::storage::corruption_marker::{DISTRUST_FILE, Marker, read_marker, suspect};
+use crate::storage::corruption_marker::{self, Marker, read_marker, suspect};
 use crate::storage::space::{SPOOL_PREFIX, Space};
 use crate::storage::summary::{Summary, SummaryFile};
 use crate::store::{
@@ -142,8 +142,7 @@ impl<D: Disk> Metastore<D> {
         let mut machine = Self::closed(disk, options);
         (machine.space, machine.must_recreate) = (space, !present);
         machine.corruption = read_marker(&machine.disk)?;
-        machine.standing = standing::load(&machine.disk)
-            .map_err(|e| disk_fault(&format!("read {}", standing::FILES), &e))?;
+        machine.standing = read_standing(&machine.disk)?;
         open(&mut machine)?;
         // Clean up last, so that a rejected directory stays unmodified.
         remove_leftovers(&machine.disk, &[RESTORE_PREFIX, SPOOL_PREFIX])?;
@@ -349,13 +348,17 @@ impl<D: Disk> Metastore<D> {
         self.clear_corruption_marker()
     }
 
-    /// Removes the corruption marker after the file was replaced or verified. If a crash leaves the marker in
-    /// place, the intact store is only rebuilt or verified again.
+    /// Removes the corruption marker after the file was replaced or verified.
     fn clear_corruption_marker(&mut self) -> Result<(), StoreFault> {
-        match self.corruption.take() {
-            Some(_) => remove(&self.disk, DISTRUST_FILE),
-            None => Ok(()),
+        let Some(marker) = &self.corruption else { return Ok(()) };
+        // The marker is the only record that the stored dispute has been decided.
+        if marker.is_final {
+            standing::store(&self.disk, self.standing, None)
+                .map_err(|e| disk_fault(&format!("write {}", standing::FILES), &e))?;
+            sync_dir(&self.disk)?;
         }
+        self.corruption = None;
+        corruption_marker::clear(&self.disk)
     }
 
     fn status(&self) -> Applied {
@@ -699,9 +702,21 @@ impl<D: Disk> StateMachine for Metastore<D> {
         self.needs_scan |= matches!(self.slot.store(), Err(StoreFault::Unreadable { .. }));
         let cause = StoreFault::Poisoned { detail: "it is being reopened".to_owned() };
         self.slot.close(self.header.last.index, cause);
-        self.reopen_or_stand_in()?;
+        let reopened = self.reopen_or_stand_in();
+        self.end_turn();
+        reopened?;
         Ok(self.status())
     }
+}
+
+/// Invariant: every verdict ends its dispute, including one against this store.
+pub(crate) fn read_standing<D: Disk>(disk: &D) -> Result<Standing, StoreFault> {
+    let mut standing =
+        standing::load(disk).map_err(|e| disk_fault(&format!("read {}", standing::FILES), &e))?;
+    if read_marker(disk)?.is_some_and(|marker| marker.is_final) {
+        standing.disputed_at = None;
+    }
+    Ok(standing)
 }
 
 fn list_store_dir<D: Disk>(disk: &D) -> Result<Vec<String>, StoreFault> {

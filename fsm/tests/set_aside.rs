@@ -10,7 +10,7 @@ use holdfast_consensus::{Body, Index, MemberId, Membership};
 use holdfast_fsm::Started;
 use holdfast_fsm::backup::{Footprint, RedundantFiles, write_snapshot};
 use holdfast_fsm::store::STORE_FILE;
-use holdfast_fsm::{DISTRUST_FILE, Plan, distrust};
+use holdfast_fsm::{DISTRUST_FILE, Plan, contradicted};
 use holdfast_log::disk::{Disk, DiskFile, Mode};
 use holdfast_log::mem_disk::{LoseAll, Op};
 use holdfast_log::restore::catch_up;
@@ -263,7 +263,7 @@ fn a_checkpoint_that_a_crash_has_cut_short_is_no_corruption_for_the_scrub() {
 #[test]
 fn a_store_that_has_diverged_is_never_used_again() {
     let disk = member();
-    distrust(&disk, "the others differ").unwrap();
+    contradicted(&disk, "the others differ").unwrap();
     corrupt_entry(&disk);
     let mut started = try_start(&disk).unwrap();
     assert_matches!(started.plan, Plan::Keep { .. }, "{:?}", started.plan);

@@ -9,7 +9,7 @@
 //! | `bootstrap` | written by `holdfast init`, and removed once the member belongs to a cluster |
 //! | `formed` | exists once the member belongs to a cluster |
 //! | `held` | the reason why the member is fenced, if peers have shown that its log is an older copy |
-//! | `peers` | Text: the peers' last known addresses, builds and newest entry types, and the peer records. The file names its own inode number and birth time. In a copy of the file, only the records are used. A line `copied group N` names a group that was copied with the directory, and has not had its rollback check since. The records are valid in the cluster and recovery epoch that the file names. |
+//! | `peers` | Text: the peers' last known addresses, builds and newest entry types, and the peer records. The file names its own inode number and birth time. In a copy of the file, only the records are used. A line `copied group N` names a group that was copied with the directory, and has not had its rollback check since. The line `served` shows that the member has served clients. The records are valid in the cluster and recovery epoch that the file names. |
 //! | `promise` | Text: the longest lease that this member may have granted, in microseconds. Absent if it has never granted one. |
 //! | `access.json` | the API's listen address, the paths of the node's TLS files, and the local administrator secret, regenerated at each start |
 //! | `import.incomplete` | exists while an import is unfinished; no node starts on the directory |
@@ -23,7 +23,7 @@
 //! | `audit.jsonl`, `refused.jsonl` | the audit logs; the older half of each is in `*.old.jsonl` |
 //! | `log/` | segments (`FIRST_INDEX-UNIQUE_ID`), spare segments (`spare-N`, `spare-N.tmp`) and `newest` |
 //! | `snap/` | snapshots (`INDEX-TERM.snap`) and incomplete snapshots (`*.partial`); space for the next one (`next-N.spare`) |
-//! | `store/` | the metadata store (`meta.redb`, with a local summary of trimmed deletions), its replacement during a compaction or snapshot installation (`new.redb`), the block checksums of its last checkpoint (`summary`), reserved space (`reserve`), copies of slow exports (`export-N`), a marker that exists while the store is known to be corrupt (`untrusted`), and stores that were set aside (`stale-N.redb`) |
+//! | `store/` | the metadata store (`meta.redb`, with a local summary of trimmed deletions), its replacement during a compaction or snapshot installation (`new.redb`), the block checksums of its last checkpoint (`summary`), reserved space (`reserve`), copies of slow exports (`export-N`), a marker that exists while the store must be verified again (`untrusted`), another that makes it final (`contradicted`), and stores that were set aside (`stale-N.redb`) |
 //! | `groups/NUMBER/` | the files of an additional Raft group, such as the one for streams |
 //! | `data/` | partition storage: partition copies, cursors and trash |
 

@@ -5,12 +5,15 @@
 
 use holdfast_consensus::types::Index;
 use holdfast_consensus::verdict::Standing;
-use holdfast_disk::tree::remove_file;
+use holdfast_disk::tree::{exists, remove_file};
 use holdfast_disk::{Disk, atomic_file};
 use std::io;
 
 /// Names the files in an error.
 pub const FILES: &str = "store/unconfirmed or store/disputed";
+
+/// Stands for the index of a dispute whose file is corrupt. It is a dispute all the same.
+pub const UNKNOWN: Index = Index(u64::MAX);
 
 const DIRECTORY: &str = "store";
 /// An empty file.
@@ -24,11 +27,9 @@ const FILE_BYTES_MAX: u64 = 64;
 /// # Errors
 /// Any I/O error.
 pub fn load(disk: &impl Disk) -> io::Result<Standing> {
-    let read = |path| atomic_file::read(disk, path, FILE_BYTES_MAX);
-    // A corrupt index still means a dispute, which the next agreement then ends.
-    let index = |text: Vec<u8>| Index(String::from_utf8_lossy(&text).parse().unwrap_or(0));
-    let is_copy = read(COPY)?.is_some();
-    let disputed_at = read(DISPUTED)?.map(index);
+    let index = |text: Vec<u8>| String::from_utf8_lossy(&text).parse().map_or(UNKNOWN, Index);
+    let is_copy = exists(disk, COPY)?;
+    let disputed_at = atomic_file::read(disk, DISPUTED, FILE_BYTES_MAX)?.map(index);
     Ok(Standing { is_copy, disputed_at })
 }
 

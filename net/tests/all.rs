@@ -22,6 +22,7 @@ mod connections;
 mod conventions;
 mod determinism;
 mod directories;
+mod disputed_pair;
 mod disputes;
 mod endpoints;
 mod etcd;

@@ -1,42 +1,9 @@
-//! Two members that hold different states, while the third is lost.
+//! Two members that hold different states, while the third is down or lost.
 
-use crate::common::streams::{group, said};
-use crate::common::{Cluster, Testbed, binary, disk, eventually, http, stderr, wait_not_ready};
-use std::path::Path;
-
-/// Starts n1 and n2, writes these values, and stops them again.
-fn run_pair(trio: &mut Cluster, key: &str, values: &[&str]) {
-    (0..2).for_each(|node| _ = trio.start(node, binary(), &[]));
-    (0..2).for_each(|node| trio.ready(node));
-    for value in values {
-        trio.must(&["kv", "put", key, value]);
-    }
-    (0..2).for_each(|node| trio.stop(node));
-}
-
-/// n1 gets a consistent store from another history of the same cluster, in which `account` has a wrong value.
-fn disputed(dir: &Path) -> Cluster {
-    let mut trio = Cluster::of_three(dir, &[]);
-    trio.must(&["topic", "create", "orders", "--partitions", "3"]);
-    said(&trio, "create events");
-    trio.must(&["kv", "put", "account", "right"]);
-    trio.stop_all();
-    let saved = |node: u16| dir.join(format!("saved-{node}"));
-    (0..2).for_each(|node| disk::copy(trio.data(node), saved(node)).expect("copied"));
-    run_pair(&mut trio, "account", &["wrong"]);
-    let wrong = dir.join("wrong");
-    disk::copy(trio.data(0).join("store"), &wrong).expect("copied");
-    for node in 0..2 {
-        disk::remove_dir_all(trio.data(node)).expect("removed");
-        disk::copy(saved(node), trio.data(node)).expect("copied");
-        disk::remove_file(trio.data(node).join("peers")).expect("removed");
-    }
-    run_pair(&mut trio, "other", &["1", "2", "3", "4", "5"]);
-    disk::remove_dir_all(trio.data(0).join("store")).expect("removed");
-    disk::copy(&wrong, trio.data(0).join("store")).expect("copied");
-    (0..2).for_each(|node| _ = trio.start(node, binary(), &[]));
-    trio
-}
+use crate::common::streams::group;
+use crate::common::{Testbed, binary, disk, eventually, http, sleep, stderr, wait_not_ready};
+use crate::disputed_pair::disputed;
+use std::time::Duration;
 
 #[test]
 fn a_dispute_stops_clients_until_the_wrong_member_is_removed() {
@@ -60,4 +27,24 @@ fn a_dispute_stops_clients_until_the_wrong_member_is_removed() {
     let found = eventually("a read", || Some(read()).filter(|(status, _)| *status != 503));
     assert_eq!(found, (200, "right".to_owned()));
     assert_eq!(http(trio.port + 1, "PUT", "/v1/kv/other", b"7").0, 200);
+}
+
+#[test]
+fn a_verdict_ends_the_dispute_of_the_member_that_it_contradicts() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = disputed(dir.path());
+    wait_not_ready(trio.port, &["replicas hold different states"]);
+    sleep(Duration::from_secs(1));
+    trio.start(2, binary(), &[]);
+    eventually("n1 stops", || trio.node(0).has_ended().then_some(()));
+    assert!(disk::exists(trio.data(0).join("store/disputed")));
+    trio.stop(2);
+    trio.stop(1);
+    // Without a peer, nothing but its own files can end the dispute.
+    trio.start(0, binary(), &[]);
+    sleep(Duration::from_secs(5));
+    let why = wait_not_ready(trio.port, &[]);
+    assert!(!why.contains("different states"), "{why}");
+    assert!(!disk::exists(trio.data(0).join("store/disputed")));
 }

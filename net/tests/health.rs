@@ -103,6 +103,37 @@ fn a_recovered_node_yields_to_the_old_majority_and_raises_alarms() {
 }
 
 #[test]
+fn old_members_yield_to_a_recovered_node_and_keep_saying_how_to_choose() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.must(&["kv", "put", "k", "old"]);
+    trio.stop_all();
+    done(&holdfast(&["recover", &trio.data(0).to_string_lossy(), "--others-are-lost"]));
+    trio.start(0, binary(), &[]);
+    done(&trio.run_at(0, &["kv", "put", "k", "new"]));
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
+    let address = format!("n1 (http://127.0.0.1:{})", trio.port);
+    let advice = ["--set-aside", "stop the drill, and then restart this node", &address];
+    (1..3).for_each(|node| drop(wait_not_ready(trio.port + node, &advice)));
+    crate::common::sleep(std::time::Duration::from_secs(15));
+    assert_eq!(trio.must(&["kv", "get", "k"]), "new");
+    assert!(stdout(&trio.run_at(0, &["health"])).contains("restored or recovered last"));
+
+    trio.stop(0);
+    crate::common::sleep(std::time::Duration::from_secs(15));
+    assert_eq!(http(trio.port + 1, "GET", "/v1/kv/k", b"").0, 503);
+    let health = stdout(&trio.run_at(1, &["health"]));
+    let step = health.lines().find(|line| line.starts_with("next step")).unwrap_or_default();
+    assert!(step.contains("restart this node"), "{health}");
+    for node in 1..3 {
+        trio.stop(node);
+        trio.start(node, binary(), &[]);
+    }
+    assert_eq!(trio.must(&["kv", "get", "k"]), "old");
+}
+
+#[test]
 fn the_time_of_the_last_backup_outlasts_a_restart() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

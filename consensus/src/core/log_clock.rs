@@ -1,6 +1,6 @@
 //! Log time, the timestamp in each entry. This Holdfast extension lets all replicas expire TTLs at
-//! the same entry. Log time advances only while the cluster can commit, because clients cannot
-//! renew a TTL otherwise.
+//! the same entry. Log time advances only while clients can renew a TTL: the cluster commits, and
+//! this member does not reject them.
 //!
 //! Every member keeps this clock, so that a new leader continues it instead of restarting it at the last entry.
 //!
@@ -37,6 +37,8 @@ pub(crate) struct LogClock {
     pub(super) applied: Option<Index>,
     /// A committed entry that is not applied, and since when it has waited.
     unapplied: Option<(Index, Micros)>,
+    /// The driver or the host rejects renewals.
+    rejects_renewals: bool,
 }
 
 impl LogClock {
@@ -51,6 +53,7 @@ impl LogClock {
             waiting: None,
             applied: None,
             unapplied: None,
+            rejects_renewals: false,
         }
     }
 
@@ -79,6 +82,15 @@ impl Core {
         clock.time = clock.time.max(time);
     }
 
+    /// Stops the log clock for as long as this member rejects renewals, whatever the reason.
+    pub(crate) fn set_rejects_renewals(&mut self, now: Micros, rejects: bool) {
+        let clock = &mut self.shared.log_clock;
+        if std::mem::replace(&mut clock.rejects_renewals, rejects) != rejects {
+            clock.advance(&self.shared.log, now);
+            self.extend_log_clock();
+        }
+    }
+
     /// Decides how long the log clock runs if no further input arrives.
     pub(crate) fn extend_log_clock(&mut self) {
         let contact_at = match self.role {
@@ -98,7 +110,8 @@ impl Core {
         let commits_until =
             since.map_or(Micros::MAX, |since| since.saturating_add(COMMIT_WAIT_MAX));
         // A log without any space rejects renewals too.
-        clock.runs_until = match contact_at.filter(|_| !shared.disk_full) {
+        let rejects_renewals = clock.rejects_renewals || shared.disk_full;
+        clock.runs_until = match contact_at.filter(|_| !rejects_renewals) {
             Some(at) => at.saturating_add(silence).min(commits_until),
             None => now,
         };

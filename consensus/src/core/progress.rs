@@ -577,7 +577,9 @@ impl Progress {
         last_round: u64,
         shared: &mut Shared,
     ) {
-        let stale = reply_round < self.min_round || conflict.prev.index <= self.matched.index;
+        // Round 0 responds to a request of an earlier term.
+        let stale =
+            reply_round < self.min_round.max(1) || conflict.prev.index <= self.matched.index;
         if stale || matches!(self.state, ProgressState::Snapshot { .. }) {
             shared.mark(Mark::StaleRejection);
             return;

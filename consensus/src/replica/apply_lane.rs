@@ -165,6 +165,11 @@ impl ApplyLane {
         self.in_flight.is_none()
     }
 
+    /// True from a fault that has closed the store until it has reopened.
+    pub(super) fn is_closed(&self) -> bool {
+        self.in_flight == Some(JobKind::Reopen) || self.failure.as_ref().is_some_and(|it| it.reopen)
+    }
+
     /// True if the store is out of disk space, or may be soon.
     pub(super) fn is_low_on_disk(&self) -> bool {
         self.is_low || self.is_full()
@@ -343,8 +348,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if from > commit {
             // No entries are left to retry, so a reopened store counts as recovered.
             let has_recovered = |failure: &StoreFailure| match failure.work {
-                JobKind::Entries { .. } => failure.goal < from,
-                _ => failure.is_checkpointed(&self.apply.applied),
+                JobKind::Checkpoint => failure.is_checkpointed(&self.apply.applied),
+                // An install that has failed may still have replaced the file, which has then reopened.
+                _ => failure.goal < from,
             };
             if self.apply.failure.as_ref().is_some_and(has_recovered) {
                 self.apply.failure = None;

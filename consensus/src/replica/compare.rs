@@ -16,6 +16,9 @@
 //! | a different state is agreed | stop the replica and report the evidence |
 //!
 //! Invariant: a dispute ends only with an agreement, also across restarts.
+//!
+//! Invariant: a witness that is a party to a dispute installs no snapshot, until the other voters have decided the dispute
+//! without it. It may have the only right state, even while it cannot read it.
 
 use super::Replica;
 use crate::comparison::{Compared, Difference, DigestReport, Finding, PeerDigest, StateAt, judge};
@@ -23,9 +26,9 @@ use crate::fault::{Problem, StopReason};
 use crate::marks::Mark;
 use crate::message::SendLane;
 use crate::traits::{Applied, LogStore, StateMachine};
-use crate::types::{Index, MemberId, Membership, Micros};
-use crate::verdict::Standing;
-use std::collections::{BTreeMap, VecDeque};
+use crate::types::{Index, MemberId, Membership, Micros, Recovered};
+use crate::verdict::{Standing, witnessed};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// No apply batch crosses a multiple of this index, so every replica has a digest there.
 pub(super) const COMMON_DIGEST_INTERVAL: u64 = 4096;
@@ -50,6 +53,8 @@ pub(super) struct DigestComparison {
     batch_ends: VecDeque<StateAt>,
     agreed: VecDeque<StateAt>,
     peers: BTreeMap<MemberId, VecDeque<(Index, PeerDigest)>>,
+    /// The peers whose last report has announced a dispute.
+    disputing: BTreeSet<MemberId>,
     /// When the next request is due.
     next_at: Option<Micros>,
     requested_at: Micros,
@@ -58,6 +63,8 @@ pub(super) struct DigestComparison {
     /// The standing that the state machine has, or is storing. `None` if that is unknown.
     stored: Option<Standing>,
     store_not_before: Micros,
+    /// The highest index at which the other voters have agreed, while this replica had no digest there.
+    agreed_by_others: Option<Index>,
     pub(super) result: Compared,
 }
 
@@ -71,19 +78,23 @@ fn push_bounded(states: &mut VecDeque<StateAt>, state: StateAt, capacity: usize)
 
 impl DigestComparison {
     /// The first request is due as soon as the replica has caught up.
-    pub(super) fn new(applied: Applied, stored: Standing, log_end: Index) -> Self {
-        // A recovery can drop the disputed entry, and an idle cluster would then never reach its index.
-        let disputed_at = stored.disputed_at.map(|at| at.min(log_end));
+    pub(super) fn new(applied: Applied, stored: Standing, log: &Recovered) -> Self {
+        let log_end = log.last.index;
+        let commit = log.commit;
+        // The stored index may be corrupt, or a recovery may have dropped that entry. An idle cluster would never reach it.
+        let disputed_at = stored.disputed_at.map(|at| if at > log_end { commit } else { at });
         let standing = Standing { disputed_at, ..stored };
         let mut comparison = Self {
             batch_ends: VecDeque::new(),
             agreed: VecDeque::new(),
             peers: BTreeMap::new(),
+            disputing: BTreeSet::new(),
             next_at: Some(0),
             requested_at: 0,
             attempts: 0,
             stored: Some(stored),
             store_not_before: 0,
+            agreed_by_others: None,
             result: Compared { standing, ..Compared::default() },
         };
         comparison.record(applied);
@@ -115,9 +126,17 @@ impl DigestComparison {
     pub(super) fn on_copied(&mut self, has_succeeded: bool) {
         self.reset();
         self.result.standing.is_copy = true;
+        if has_succeeded && self.is_decided_by_others() {
+            self.result.standing.disputed_at = None;
+            self.result.dispute = None;
+        }
         // The job has stored that fact first.
         let stored = self.stored.filter(|_| has_succeeded);
         self.stored = stored.map(|stored| Standing { is_copy: true, ..stored });
+    }
+
+    fn is_decided_by_others(&self) -> bool {
+        self.agreed_by_others >= self.result.standing.disputed_at
     }
 
     /// When the standing should be stored, if it has changed.
@@ -157,11 +176,12 @@ impl DigestComparison {
         states_to_compare
     }
 
-    /// Returns the digests that peers have reported for `index`.
+    /// Returns the digests that peers have reported for `index`, without the disputes that this replica knows to be decided.
     fn peer_digests_at(&self, index: Index) -> BTreeMap<MemberId, PeerDigest> {
         let digest_of = |(member, digests): (&MemberId, &VecDeque<(Index, PeerDigest)>)| {
             let (_, digest) = digests.iter().find(|(at, _)| *at == index)?;
-            Some((*member, *digest))
+            let disputed_at = digest.disputed_at.filter(|at| *at > self.result.agreed);
+            Some((*member, PeerDigest { disputed_at, ..*digest }))
         };
         self.peers.iter().filter_map(digest_of).collect()
     }
@@ -199,8 +219,21 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.comparison.result.is_disputed()
     }
 
+    /// True if the leader is in a dispute, or is about to find itself in one. Every write needs its response.
+    pub(super) fn is_leader_disputed(&self) -> bool {
+        let DigestComparison { disputing, result, .. } = &self.comparison;
+        self.core.leader().is_some_and(|it| disputing.contains(&it) || result.odd.contains(&it))
+    }
+
+    /// True while no snapshot may replace this replica's state.
+    pub(super) fn holds_evidence(&self) -> bool {
+        self.comparison.result.standing.is_evidence()
+            && !self.comparison.is_decided_by_others()
+            && !self.core.membership().1.is_sole_voter(self.core.member())
+    }
+
     pub(super) fn compare_deadline(&self) -> Option<Micros> {
-        self.comparison.next_at.filter(|_| self.ready.is_caught_up())
+        self.comparison.next_at.filter(|_| self.ready.is_caught_up() || self.holds_evidence())
     }
 
     /// Records the state after an apply job. `replaced` is true if a reopen has changed it.
@@ -226,8 +259,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         }
         let voters = other_voters(self.core.membership().1, self.core.member());
         self.comparison.peers.retain(|member, _| voters.contains(member));
+        self.comparison.disputing.retain(|member| voters.contains(member));
         let states = self.comparison.states_to_compare();
-        if voters.is_empty() || states.is_empty() {
+        if voters.is_empty() || states.is_empty() && !self.holds_evidence() {
             self.comparison.next_at = None;
             // A sole voter agrees with itself.
             return self.compare_at(self.apply.applied.last.index);
@@ -241,8 +275,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     fn send_digests(&mut self, to: MemberId, states: Vec<StateAt>, asks: bool) {
-        let is_copy = self.comparison.result.standing.is_copy;
-        let report = DigestReport { states, asks, is_copy, is_disputed: self.is_disputed() };
+        let Standing { is_copy, disputed_at } = self.comparison.result.standing;
+        let report = DigestReport { states, asks, is_copy, disputed_at };
         self.send(to, report.into_message(), SendLane::Urgent);
     }
 
@@ -252,13 +286,21 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             return;
         }
         if other_voters(self.core.membership().1, self.core.member()).contains(&from) {
+            self.comparison.disputing.remove(&from);
+            self.comparison.disputing.extend(report.disputed_at.map(|_| from));
             for state in &report.states {
                 self.comparison.record_peer(from, state.index, report.digest_of(state));
             }
             report.states.iter().for_each(|state| self.compare_at(state.index));
         }
         let own = report.states.iter().filter_map(|state| self.comparison.state_at(state.index));
-        let own: Vec<_> = own.collect();
+        let mut own: Vec<_> = own.collect();
+        // A party to a dispute may have no state, or an old one. It then learns the verdict from the newest digests.
+        if report.disputed_at.is_some() {
+            own.extend(self.comparison.states_to_compare());
+            own.sort_by_key(|state| state.index);
+            own.dedup();
+        }
         if report.asks && !own.is_empty() {
             self.send_digests(from, own, false);
         }
@@ -270,21 +312,30 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         if self.stopped || at < self.comparison.result.agreed {
             return;
         }
-        let Some(mine) = self.comparison.digest_at(at) else { return };
         let me = self.core.member();
-        let voters = self.core.membership().1;
+        let (configured_at, voters) = self.core.membership();
         let theirs = self.comparison.peer_digests_at(at);
-        let is_copy = self.comparison.result.standing.is_copy;
-        let own = PeerDigest { digest: mine, is_copy, is_disputed: false };
+        let Some(mine) = self.comparison.digest_at(at) else {
+            let reports = theirs.iter().map(|(member, it)| (*member, it.report())).collect();
+            let agreed_at = witnessed(voters, &reports).map(|_| at);
+            self.comparison.agreed_by_others = self.comparison.agreed_by_others.max(agreed_at);
+            return;
+        };
+        let Standing { is_copy, disputed_at } = self.comparison.result.standing;
+        let own = PeerDigest { digest: mine, is_copy, disputed_at };
         let digests = || theirs.iter().map(|(member, it)| (*member, it.digest));
-        match judge(voters, me, own, &theirs) {
+        match judge(voters, configured_at, me, own, &theirs) {
             Finding::Open => {}
             Finding::Confirmed { odd } => {
                 let all_reported =
                     other_voters(voters, me).iter().all(|voter| theirs.contains_key(voter));
                 self.on_confirmed(at, odd, all_reported);
             }
-            Finding::Disputed => self.on_disputed(Difference::new(at, mine, digests().collect())),
+            Finding::Disputed => {
+                self.on_disputed(at, Some(Difference::new(at, mine, digests().collect())));
+            }
+            // Only a difference moves a dispute. Release 0.2.0 announces one at every index.
+            Finding::Party(announced) => self.on_disputed(disputed_at.unwrap_or(announced), None),
             Finding::Contradicted { digest } => {
                 let theirs = digests().filter(|(_, theirs)| *theirs == digest).collect();
                 let difference = Difference::new(at, mine, theirs);
@@ -324,12 +375,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Records a dispute. A new one triggers an immediate request, because the remaining voters may
     /// resolve it.
-    fn on_disputed(&mut self, difference: Difference) {
+    fn on_disputed(&mut self, at: Index, difference: Option<Difference>) {
         let result = &mut self.comparison.result;
         let previous = result.standing.disputed_at;
-        if previous <= Some(difference.at) {
-            result.standing.disputed_at = Some(difference.at);
-            result.dispute = Some(difference);
+        if previous <= Some(at) {
+            result.standing.disputed_at = Some(at);
+            result.dispute = difference.or(result.dispute.take());
         }
         if previous.is_none() {
             self.comparison.next_at = Some(self.now);

@@ -153,7 +153,12 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
             });
         }
         if self.missing_state().is_some() {
-            return Some(repair::MISSING_STATE.into());
+            let why = if self.holds_evidence() {
+                repair::UNUSABLE_EVIDENCE
+            } else {
+                repair::MISSING_STATE
+            };
+            return Some(why.into());
         }
         if let Some(fault) = self.apply.fault() {
             return Some(match self.apply.is_full() {

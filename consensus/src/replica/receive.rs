@@ -95,6 +95,10 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         term: Term,
         meta: SnapshotMeta,
     ) {
+        // The snapshot would replace the log from which the state can still catch up.
+        if self.holds_evidence() {
+            return self.feed(Input::SnapshotAborted { transfer });
+        }
         let now = self.now;
         if let Some(receiving) = &mut self.receiving
             && (receiving.from, receiving.term, receiving.transfer) == (from, term, transfer)
@@ -337,6 +341,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Starts the install's next job on the apply lane. Returns true if there was a step to take.
     pub(super) fn pump_install(&mut self) -> bool {
+        if self.holds_evidence() {
+            return false;
+        }
         match std::mem::replace(&mut self.install, Install::Idle) {
             Install::Filled(restored) => {
                 self.install = Install::Adopting;

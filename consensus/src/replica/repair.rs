@@ -22,6 +22,9 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) const MISSING_STATE: &str = "this member has no intact state or snapshot, and waits for a \
     snapshot from another member; keep the others running";
 
+pub(super) const UNUSABLE_EVIDENCE: &str = "this member's state is evidence in a dispute, so it installs no snapshot; it \
+    waits until its store can be used again, or until the other voters agree. Replace it only if its state is lost";
+
 /// A peer's request for copies of its corrupt entries.
 #[derive(Clone, Debug)]
 struct RepairRequest {
@@ -95,11 +98,11 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     }
 
     /// The index that a peer's snapshot must reach, if the store is behind the start of the log and
-    /// no local snapshot can close the gap.
+    /// no local snapshot can or may close the gap.
     pub(super) fn missing_state(&self) -> Option<Index> {
         let (base, snapshot) = (self.core.first().prev(), self.snapshot_index());
         let is_missing = self.apply.applied.last.index < base
-            && (snapshot < base || self.build.unreadable)
+            && (snapshot < base || self.build.unreadable || self.holds_evidence())
             && self.core.membership().1.members().len() > 1;
         // An older snapshot would not replace an unreadable one.
         is_missing.then_some(base.max(snapshot))
@@ -107,7 +110,7 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Makes the core request a snapshot for as long as the state is missing.
     pub(super) fn pump_state_repair(&mut self) {
-        let through = self.missing_state();
+        let through = self.missing_state().filter(|_| !self.holds_evidence());
         if self.core.set_missing_state(through) && through.is_some() {
             // A member with snapshots on demand has none that could have failed.
             if self.newest_snapshot.is_some() {

@@ -218,6 +218,15 @@ impl Rig {
         }
     }
 
+    /// Lets the apply jobs that wait take effect, and then reports that they have failed.
+    pub(super) fn fail_held_at_the_end(&mut self, fault: &StoreFault) {
+        self.held = "";
+        for job in std::mem::take(&mut self.waiting) {
+            drop(self.execute(job));
+            self.step(ReplicaInput::Done(Done::Apply(Err(fault.clone()))));
+        }
+    }
+
     pub(super) fn step(&mut self, input: ReplicaInput<Log, Machine>) {
         self.inputs.push_back(input);
         for _ in 0..10_000 {

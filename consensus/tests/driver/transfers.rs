@@ -230,3 +230,16 @@ fn a_failure_before_the_reset_ends_the_transfer_and_a_later_one_repeats_the_inst
         assert_eq!((rig.status().not_ready, rig.status().no_space), (None, None), "{failing:?}");
     }
 }
+
+#[test]
+fn an_idle_replica_recovers_from_an_install_that_failed_after_replacing_the_store() {
+    let (mut rig, content) = receiver();
+    rig.held = "adopt";
+    rig.deliver(A, chunk(1, 0, content));
+    rig.fail_held_at_the_end(&super::rig::poisoned());
+    let has_failed = |rig: &Rig| rig.status().not_ready.is_some_and(|why| why.contains("injected"));
+    assert!(has_failed(&rig));
+    rig.run(10 * SECOND);
+    assert_eq!(rig.status().applied.last.index, Index(9));
+    assert!(!has_failed(&rig));
+}

@@ -53,6 +53,7 @@ pub mod retention;
 pub mod revocation;
 mod separation;
 pub mod takeover;
+pub mod turns;
 
 pub use duty::{Action, Context, Duty, Event, Notice, Proposal, Reply, Step};
 pub use observation::{Observation, Peer};

@@ -157,7 +157,10 @@ impl Examiner {
         let standing = standing::load(disk).map_err(|it| fault("read", standing::FILES, &it))?;
         let mut findings = self.findings();
         findings.spawn = Some(spawn);
-        findings.standing = standing;
+        // The verdicts are in the log, so any later agreement ends a dispute whose index is lost.
+        let disputed_at =
+            standing.disputed_at.map(|at| if at == standing::UNKNOWN { Index(0) } else { at });
+        findings.standing = Standing { disputed_at, ..standing };
         findings.stored = Some(standing);
         findings.is_unconfirmed = !is_new;
         Ok(())
@@ -192,6 +195,12 @@ impl Examiner {
     #[must_use]
     pub fn agreed_at(&self) -> Index {
         self.findings().agreed_at
+    }
+
+    /// The last entry at which the states have differed, unless the members have agreed since.
+    #[must_use]
+    pub fn disputed_at(&self) -> Option<Index> {
+        self.findings().standing.disputed_at
     }
 
     /// Ends a dispute from before the start, for a member whose comparisons are turned off.

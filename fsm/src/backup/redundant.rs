@@ -12,7 +12,7 @@ use crate::startup::decision::{Plan, decide};
 use crate::startup::{Directory, Partitions};
 use crate::storage::STALE_PREFIX;
 use crate::storage::ballast::BALLAST_FILE;
-use crate::storage::corruption_marker::DISTRUST_FILE;
+use crate::storage::corruption_marker::{DISTRUST_FILE, VERDICT_FILE};
 use crate::storage::space::SPOOL_PREFIX;
 use crate::storage::summary::SUMMARY_FILE;
 use crate::store::{NEW_FILE, STORE_FILE, is_numbered_store};
@@ -123,7 +123,7 @@ fn image_of(disk: &impl Disk, group: u64) -> Result<Image, StoreFault> {
 
 fn is_store_file(path: &str) -> bool {
     let Some((_, name)) = path.split_once('/') else { return false };
-    [STORE_FILE, SUMMARY_FILE, DISTRUST_FILE].contains(&path)
+    [STORE_FILE, SUMMARY_FILE, DISTRUST_FILE, VERDICT_FILE].contains(&path)
         || is_numbered_store(name, STALE_PREFIX)
 }
 

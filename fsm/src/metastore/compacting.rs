@@ -29,6 +29,9 @@ const HURRIED_SLICE_SHARE: usize = 8;
 /// Checkpoints or seconds between a failed attempt and the next one.
 const RETRY_AFTER: u32 = 64;
 
+/// The seconds for which a compaction in place waits for the leader to trim the history. That may make room for a copy.
+const TRIM_PATIENCE: u32 = 10;
+
 type Report = Box<dyn Fn(Compaction) + Send + Sync>;
 
 /// The compaction state of the file in use.
@@ -49,6 +52,8 @@ pub(super) struct CompactionState {
     retry_in: u32,
     /// The same for a compaction in place. A failed copy does not delay it, because it is the remedy for that.
     retry_in_place_in: u32,
+    /// The seconds for which the file has needed a compaction in place.
+    oversized_for: u32,
     /// A copy of the state at this index was no smaller than the file, so another one would not be either.
     futile_at: Option<Index>,
     copy: Option<StoreCopy<Model>>,
@@ -184,14 +189,20 @@ impl<D: Disk> Metastore<D> {
             && (is_started || self.is_compaction_due(live)))
     }
 
-    /// The last resort for a file that has outgrown its share so far that no copy fits. The error closes the store.
+    /// The last resort for a file that has outgrown its share so far that no copy fits. The error closes the store. Call it
+    /// once a second.
     pub(super) fn close_if_oversized(&mut self) -> Result<(), StoreFault> {
+        let Some(space) = &self.space else { return Ok(()) };
         let is_idle = !self.compacting.is_copying() && self.restoring.is_none();
-        if is_idle
+        let is_oversized = is_idle
             && !self.is_standing_in
             && self.compacting.retry_in_place_in == 0
-            && self.space.as_ref().is_some_and(Space::is_oversized)
-        {
+            && space.is_oversized();
+        let oversized_for = &mut self.compacting.oversized_for;
+        *oversized_for = if is_oversized { oversized_for.saturating_add(1) } else { 0 };
+        let awaits_trim = self.history.bytes > space.status.usage.history_limit
+            && *oversized_for <= TRIM_PATIENCE;
+        if space.budget.asks_to_close(self.options.group, is_oversized && !awaits_trim) {
             self.compacting.is_closed = true;
             self.compacting.retry_in_place_in = RETRY_AFTER;
             return Err(StoreFault::Full {
@@ -199,6 +210,13 @@ impl<D: Disk> Metastore<D> {
             });
         }
         Ok(())
+    }
+
+    /// Lets the next member close its store. One that has failed to reopen must not hold the others up.
+    pub(super) fn end_turn(&self) {
+        if let Some(space) = &self.space {
+            space.budget.asks_to_close(self.options.group, false);
+        }
     }
 
     /// Runs before the file is reopened. redb commits each step, so an interruption loses nothing.

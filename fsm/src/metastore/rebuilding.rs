@@ -7,7 +7,7 @@
 //! snapshot, replay the log or ask its peers. Each reopen verifies the file again, and resumes on it if it passes.
 //!
 //! A failed read is not corruption: the store reopens, and verifies every page. The member does not
-//! resume on a file if a majority has contradicted its state, or if redb has panicked on it.
+//! resume on a file if a majority has contradicted its state.
 //!
 //! After a failed sync, the kernel may hold pages that are not on the disk. The store is then
 //! rebuilt from a standing snapshot, if that verifies. Otherwise its whole file is written again,
@@ -198,7 +198,7 @@ impl<D: Disk> Metastore<D> {
         }
         // With snapshots on demand, a compaction in progress may be about to release the log.
         let is_standing = self.space.as_ref().is_none_or(|it| !it.status.snapshots_on_demand);
-        let may_replace = is_standing && self.doubt.is_none();
+        let may_replace = is_standing && self.doubt.is_none() && !self.standing.is_evidence();
         if self.log.is_none() || may_replace && self.has_local_successor() {
             self.must_recreate = true;
             return Ok(());

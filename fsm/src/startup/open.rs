@@ -1,7 +1,7 @@
 //! The last stage of startup: opens the store as planned, then the replica.
 
 use super::decision::{Decide, Plan, Refused, StoreFacts, decide_online};
-use crate::metastore::Metastore;
+use crate::metastore::{Metastore, read_standing};
 use crate::storage::STALE_PREFIX;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
 use holdfast_consensus::fault::StoreFault;
@@ -94,14 +94,11 @@ pub(super) fn open_store<D: Disk>(
     };
     let mut store = match opened {
         // The inspection does not verify the pages of a large store.
-        Err(why @ OpenError::Untrusted(_)) if !matches!(facts, StoreFacts::Untrusted(_)) => {
-            return open_store(
-                home,
-                disk,
-                options,
-                &StoreFacts::Untrusted(why.to_string()),
-                decide,
-            );
+        Err(why @ OpenError::Untrusted(_))
+            if matches!(facts, StoreFacts::Empty | StoreFacts::Holds(_)) =>
+        {
+            let facts = corrupt(&disk, &why)?;
+            return open_store(home, disk, options, &facts, decide);
         }
         Err(why @ OpenError::Unreadable(_)) if !matches!(plan, Plan::SetAside { .. }) => {
             let facts = StoreFacts::Unreadable(why.to_string());
@@ -127,11 +124,19 @@ pub fn facts<D: Disk>(disk: &D, options: &StoreOptions) -> Result<StoreFacts, Op
     Ok(match Metastore::inspect(disk, options) {
         Ok(Some(header)) if !header.is_empty() => StoreFacts::Holds(header.last),
         Ok(_) => StoreFacts::Empty,
-        Err(error @ OpenError::Untrusted(_)) => StoreFacts::Untrusted(error.to_string()),
+        Err(error @ OpenError::Untrusted(_)) => corrupt(disk, &error)?,
         Err(error @ OpenError::Unreadable(_)) => StoreFacts::Unreadable(error.to_string()),
         Err(error @ OpenError::Disk(_)) => return Err(error),
         Err(error) => StoreFacts::Foreign(error.to_string()),
     })
+}
+
+/// A store that is evidence in a dispute stays in place, like one that cannot be read. The disk may return the right bytes
+/// again, and no snapshot could replace its testimony.
+fn corrupt<D: Disk>(disk: &D, why: &OpenError) -> Result<StoreFacts, OpenError> {
+    let why = why.to_string();
+    let is_evidence = read_standing(disk)?.is_evidence();
+    Ok(if is_evidence { StoreFacts::Unreadable(why) } else { StoreFacts::Untrusted(why) })
 }
 
 /// Renames the store to the first free `stale-N.redb`. The file is kept for inspection.

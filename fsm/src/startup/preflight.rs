@@ -21,6 +21,7 @@ use holdfast_consensus::fault::{NEVER_OLDER, Problem, StoreFault};
 use holdfast_consensus::replica::refuse_alone;
 use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_log::disk::Disk;
+use holdfast_log::disk::tree::exists;
 use holdfast_log::layout::{self, IMPORT, RECOVERY, Role};
 use holdfast_log::{
     Admit, DataDir, HomeError, HomeOptions, Identity, IdentityState, or_replace, remedy,
@@ -123,13 +124,17 @@ impl Preflight {
 
 impl<D: Disk> Admit<D> for Preflight {
     fn files(&mut self, disk: &D) -> Result<(), Problem> {
+        let has = |name| {
+            let found = exists(disk, name);
+            found.map_err(|e| format!("cannot look for `{name}`: {e}; nothing was changed"))
+        };
         // The old member is partly removed, and the new one does not exist yet.
-        if disk.is_dir(RECOVERY).is_ok() {
+        if has(RECOVERY)? {
             return Err(format!(
                 "a recovery was interrupted here (`{RECOVERY}`): nothing was changed; run `holdfast recover` on this data directory again"
             ).into());
         }
-        if disk.is_dir(IMPORT).is_ok() {
+        if has(IMPORT)? {
             return Err(format!(
                 "an import into this data directory has not finished (`{IMPORT}`): nothing was changed; run `holdfast import` again, or `holdfast restore` if that was interrupted"
             ).into());

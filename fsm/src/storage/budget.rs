@@ -21,7 +21,7 @@ pub use survey::DiskSurvey;
 use holdfast_log::disk::Disk;
 use limits::Limits;
 use shares::{Layout, measured_from};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -48,6 +48,10 @@ struct State {
     peers: Vec<Option<DiskReport>>,
     /// This node's report counts only if it is a voter, or knows of none.
     is_learner: bool,
+    /// The groups whose stores need to close for a compaction in place, or have closed for one.
+    closing: BTreeSet<u64>,
+    /// It is another member's turn to close its store, or this node has not asked.
+    must_stay_open: bool,
 }
 
 #[derive(Copy, Clone, Debug, Default)]
@@ -129,6 +133,28 @@ impl DiskBudget {
         let mut state = self.state();
         state.peers = peers;
         state.is_learner = !is_voter;
+    }
+
+    /// True from the time at which a store needs to close, until it serves again.
+    #[must_use]
+    pub fn needs_turn(&self) -> bool {
+        !self.state().closing.is_empty()
+    }
+
+    /// Sets whether the other members let this node close its stores. Without a call, it may.
+    pub fn set_turn(&self, is_own: bool) {
+        self.state().must_stay_open = !is_own;
+    }
+
+    /// Records whether a group's store needs to close. Returns true if it should do so now.
+    pub(crate) fn asks_to_close(&self, group: u64, needs_to: bool) -> bool {
+        let mut state = self.state();
+        if needs_to {
+            state.closing.insert(group);
+        } else {
+            state.closing.remove(&group);
+        }
+        needs_to && !state.must_stay_open
     }
 
     /// What this node tells its peers. `None` until a store is open and the disk has been measured.
@@ -234,6 +260,7 @@ impl DiskBudget {
     }
 
     pub(super) fn leave(&self, group: u64) {
+        self.asks_to_close(group, false);
         self.state().groups.remove(&group);
     }
 }

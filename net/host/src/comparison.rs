@@ -10,7 +10,7 @@ use crate::host_core::HostCore;
 use crate::membership::MemberBuild;
 use crate::proposer::Proposer;
 use crate::question::{Answer, Question};
-use holdfast_consensus::verdict::{Report, Verdict, decide};
+use holdfast_consensus::verdict::{Basis, Report, Verdict, decide, witnessed};
 use holdfast_consensus::{Index, MemberId, Membership};
 use holdfast_durable::View;
 use holdfast_durable::internal::{Progress, verdict};
@@ -188,11 +188,13 @@ impl<'a, A: Protocol> Comparer<'a, A> {
             if hashes.len() > earlier.len() {
                 limit = PATIENCE + self.time_by_size().max(2 * survey.age());
             }
-            if let Some(agreed) = decide(members, &hashes, true) {
-                return (survey, Some(agreed));
+            if let Some(hash) = witnessed(members, &hashes) {
+                return (survey, Some(Verdict::Agreed(hash)));
             }
         }
-        (survey, decide(members, &hashes, false))
+        let disputed_at = self.view.examiner().disputed_at();
+        let basis = Basis::of(disputed_at, members, self.host.peers.configured_at());
+        (survey, decide(members, &hashes, basis))
     }
 }
 

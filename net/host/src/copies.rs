@@ -81,6 +81,6 @@ pub(crate) fn waiting_reason(voters: &[String]) -> String {
         "this data directory is a copy, and waits for {awaited} to confirm that it has lost no vote and no \
          acknowledged write. Start them. If they cannot return, and you are sure that the original has not run since it \
          was copied, stop this node, remove the file `peers` from the directory, and start the node again. If the \
-         original has run, that can lose acknowledged writes"
+         original has run, that can lose acknowledged writes. A directory also counts as a copy if that file is damaged"
     )
 }

@@ -5,11 +5,13 @@ use crate::error::HostError;
 use crate::host_core::HostCore;
 use holdfast_consensus::ClusterId;
 use holdfast_consensus::fault::StopReason;
+use holdfast_consensus::handshake::Hello;
 pub use holdfast_consensus::rivals::Source;
 use holdfast_consensus::rivals::{is_restored, is_sole_voter};
 use holdfast_log::layout::{RESTORED, SOURCE};
 use holdfast_log::{Disk, DiskFile, RealDisk, disk::atomic_file};
 use std::io;
+use std::time::Duration;
 
 const BYTES_MAX: u64 = 64 << 10;
 
@@ -20,6 +22,16 @@ pub fn mark(disk: &RealDisk, cluster: ClusterId, epoch: u64) -> io::Result<()> {
     file.sync()
 }
 
+/// Parses the file with this name, which [`mark`] has written.
+pub(crate) fn parse_source(name: &str, text: &[u8]) -> io::Result<Source> {
+    serde_json::from_slice(text).map_err(|why| {
+        io::Error::other(format!(
+            "`{name}` is corrupt ({why}). It names the cluster that this one was restored from. Check the disk, and try \
+             again. If the file stays corrupt, make sure that no node of that cluster runs, and remove the file"
+        ))
+    })
+}
+
 impl HostCore {
     /// Meets the listed nodes before the replica starts. Fails at the first start after a restore if
     /// one of them was restored too. Both listen before they dial, so at least one finds the other.
@@ -27,14 +39,12 @@ impl HostCore {
         let failed =
             |error: io::Error| HostError::Disk { dir: disk.root().display().to_string(), error };
         let read = |name| atomic_file::read(disk, name, BYTES_MAX).map_err(failed);
-        let (marker, me) = (read(RESTORED)?, self.peers.me());
-        self.peers.rivals().is_lineage_unknown = self.settings.is_lineage_unknown;
-        if let Some(text) = marker.as_ref().or(read(SOURCE)?.as_ref()) {
-            match serde_json::from_slice(text) {
-                Ok(source) => self.peers.rivals().source = Some(source),
-                Err(why) => tracing::warn!("the record of the restore's source is corrupt: {why}"),
-            }
-        }
+        let marker = read(RESTORED)?;
+        let me = self.peers.me();
+        let name = if marker.is_some() { RESTORED } else { SOURCE };
+        let source =
+            read(name)?.map(|text| parse_source(name, &text)).transpose().map_err(failed)?;
+        self.peers.rivals().source = source;
         if marker.is_some() || is_restored(&me) || is_sole_voter(&me) {
             self.peers.probe().await;
         }
@@ -53,6 +63,20 @@ impl HostCore {
         disk.rename(RESTORED, SOURCE).and_then(|()| disk.sync_dir("")).map_err(failed)
     }
 
+    /// Looks for a descendant on the listed nodes, unless the member rejoins a cluster that is serving. A node that is
+    /// unreachable delays the start by no more than a voter that is down.
+    pub(crate) async fn look_for_descendants(&self) {
+        let me = self.peers.me();
+        let has_looked = is_restored(&me) || is_sole_voter(&me);
+        if has_looked || self.peers.rivals().is_cluster_serving(&me) {
+            return;
+        }
+        let within = Duration::from_millis(self.settings.timing.election_max_ms);
+        if holdfast_env::timeout(within, self.peers.probe()).await.is_err() {
+            tracing::debug!("some nodes of initial_members have not responded");
+        }
+    }
+
     /// The cluster whose state was restored or recovered on this member.
     #[must_use]
     pub fn source_cluster(&self) -> Option<ClusterId> {
@@ -65,12 +89,21 @@ impl HostCore {
         self.peers.rivals().names(clock::now())
     }
 
-    /// Describes the [rivals](Self::rivals), if there are any.
+    /// Describes the [rivals](Self::rivals), if there are any, or if this member still yields to one that has stopped.
     #[must_use]
     pub fn rival_alarm(&self) -> Option<String> {
+        if let Some(why) = self.why_it_yields_to_a_descendant() {
+            return Some(why);
+        }
         let names = Some(self.rivals().join(", ")).filter(|it| !it.is_empty())?;
+        let me = self.peers.me();
+        let origin = if self.peers.rivals().is_newest(clock::now(), &me) {
+            " This node's cluster is the one that was restored or recovered last."
+        } else {
+            ""
+        };
         Some(format!(
-            "a rival cluster runs on {names}. {}. If that cluster is unrelated, correct the peer addresses instead",
+            "a rival cluster runs on {names}.{origin} {}. If that cluster is unrelated, correct the peer addresses instead",
             self.rival_remedy()
         ))
     }
@@ -78,12 +111,32 @@ impl HostCore {
     /// Why this member must acknowledge nothing, if a rival cluster takes precedence.
     #[must_use]
     pub fn displacement(&self) -> Option<String> {
-        let names = Vec::from_iter(self.peers.displacing()).join(", ");
-        (!names.is_empty()).then(|| {
+        let names = Some(Vec::from_iter(self.peers.displacing()).join(", "));
+        let names = names.filter(|it| !it.is_empty())?;
+        Some(self.why_it_yields_to_a_descendant().unwrap_or_else(|| {
             format!(
                 "this member serves nothing, because {names} run another cluster that precedes its own. {}. A \
                  restored member resumes by itself once the other cluster has stopped; restart any other",
                 self.rival_remedy()
+            )
+        }))
+    }
+
+    /// No member can tell a recovery from a drill, so this gives the steps for both. A drill may reuse a member's name.
+    fn why_it_yields_to_a_descendant(&self) -> Option<String> {
+        let me = self.peers.me();
+        let describe = |node: &Hello| match node.http.as_str() {
+            "" => node.name.clone(),
+            api => format!("{} ({})", node.name, api.escape_debug()),
+        };
+        let nodes = Vec::from_iter(self.peers.rivals().preferred_descendants(&me).map(describe));
+        (!nodes.is_empty()).then(|| {
+            format!(
+                "this member serves nothing, because a rival cluster was restored or recovered from its own, and has served \
+                 clients on {}. If that cluster replaces this one, stop this node, {}, start it without bootstrapping, and \
+                 join it there. If that cluster is only a drill, stop the drill, and then restart this node",
+                nodes.join(", "),
+                self.settings.front_end.set_aside()
             )
         })
     }

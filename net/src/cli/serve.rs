@@ -6,9 +6,7 @@ use super::{Failure, on_runtime, signals};
 use crate::supervisor::Supervisor;
 use clap::Args;
 use holdfast_env::{self as env, Interrupted, Task, TaskSet, process};
-use holdfast_fsm::distrust;
 use holdfast_host::internal::{is_in_primary_loop, spawn_critical};
-use holdfast_log::RealDisk;
 use holdfast_node::config::{Checked, Config, LogFormat};
 use holdfast_node::node::Node;
 use holdfast_node::reading::IO_THREADS;
@@ -16,7 +14,6 @@ use holdfast_node::startup::Running;
 use holdfast_node::stderr::{Lines, say, speak_json, speaks_json};
 use holdfast_node::traces;
 use holdfast_socket::transport::Listener;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -50,7 +47,7 @@ async fn start(args: ServeArgs, supervisor: &Supervisor) -> Result<(), Failure> 
     // A simulation collects the logs and the panics of all its processes.
     if env::simulation().is_none() {
         start_logging(config)?;
-        stop_on_panic(config.data_dir.clone());
+        stop_on_panic();
     }
     for note in &checked.notes {
         match note.warning {
@@ -81,20 +78,11 @@ fn start_logging(config: &Config) -> Result<(), Failure> {
 /// A panic in the core loop or a worker thread aborts the process, because a half-dead node would
 /// keep its peers waiting. A panic in a request ends only that request.
 ///
-/// A panic of the store's library on a corrupt page is caught by its caller, unless unwinding hits
-/// more corruption and aborts. The hook therefore marks the store as corrupt first.
-fn stop_on_panic(data_dir: PathBuf) {
+/// A panic of the store's library on a corrupt page is caught by its caller, which reports the store that it concerns.
+fn stop_on_panic() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         if holdfast_fsm::panic_is_contained() {
-            let what = info.to_string().replace('\n', " ");
-            say(format_args!(
-                "the store is corrupt; the next start sets it aside and rebuilds it ({what})"
-            ));
-            let marked = RealDisk::open(&data_dir).and_then(|disk| distrust(&disk, &what));
-            if let Err(e) = marked {
-                say(format_args!("failed to mark the store as corrupt: {e}"));
-            }
             return;
         }
         if speaks_json() {

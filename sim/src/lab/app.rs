@@ -5,7 +5,7 @@ use super::erased::{self, AnyHarness, Command};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::verdict::{Report, decide};
+use holdfast_consensus::verdict::{Basis, Report, decide};
 use holdfast_consensus::{Index, MemberId};
 use holdfast_durable::application::{App, RequestId};
 use holdfast_durable::internal::{
@@ -248,7 +248,7 @@ impl<A: Protocol<Command: Debug>, H: Hosted<Protocol = A>> Release for H {
             return None;
         }
         let at = view.summary().captured_at;
-        let decided = decide(&view.membership(), &reports(at), false)?;
+        let decided = decide(&view.membership(), &reports(at), Basis::Unanimity)?;
         Some(internal::verdict(at, decided))
     }
 }

@@ -93,7 +93,10 @@ impl<S: Store> StoreMachine<S> {
 
     fn folders(disk: &RealDisk, settings: &StoreSettings) -> Result<Folders, StoreFault> {
         check_not_diverged(disk)?;
-        if disk.is_dir(checkpoint::FILE).is_ok() {
+        let has_checkpoint = holdfast_disk::tree::exists(disk, checkpoint::FILE);
+        if has_checkpoint
+            .map_err(|error| checkpoint::fault("look for", checkpoint::FILE, &error))?
+        {
             let why = format!("the directory holds the state of an `App`; {RUN_COMPATIBLE}");
             return Err(StoreFault::NeedsOperator(incompatible(why)));
         }

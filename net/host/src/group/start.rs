@@ -4,7 +4,6 @@ use super::record::{Current, Founded, Here, fresh_epoch, read_current, replace};
 use super::rollback;
 use super::{Group, GroupError, reconcile};
 use crate::clock;
-use crate::copies::waiting_reason;
 use crate::error::HostError;
 use crate::handle::Handle;
 use crate::handle::inbox::{Inbox, Input, inbox};
@@ -18,7 +17,7 @@ use crate::runner::rollback::RollbackDetector;
 use crate::runner::{OnDivergence, Opened, RealLog, Runner};
 use holdfast_consensus::duty::rollback::VoteFloor;
 use holdfast_consensus::traits::StateMachine;
-use holdfast_consensus::{ClusterId, Membership, Recovered};
+use holdfast_consensus::{ClusterId, Recovered};
 use holdfast_env as env;
 use holdfast_log::home::group_dir;
 use holdfast_log::startup::{Directory, open_replica};
@@ -31,8 +30,6 @@ use tokio::sync::watch;
 
 /// The pause between two checks while a group waits to start.
 const POLL_EVERY: Duration = Duration::from_millis(50);
-/// A copy asks its peers less often, because each question is a new handshake.
-const POLLS_PER_HANDSHAKE: u32 = 5;
 /// The limit of one group's in-flight calls, in bytes.
 const CALL_BYTES: usize = 32 << 20;
 
@@ -168,19 +165,16 @@ async fn join_or_check<D: GroupDirectory>(
 ) -> Result<(D, LocalMember), GroupError> {
     // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
     let was_member = home.is_formed();
-    let Recovered { hard, last, .. } = home.recovered();
+    let Recovered { hard, last, fenced, .. } = home.recovered();
+    host.peers.present_doubt(group, fenced.is_some() || host.copied_groups.contains(group));
     host.peers.present_group_log(group, Some(VoteFloor { term: hard.term, last }));
     let mut home =
         if was_member { home } else { bootstrap_or_join(host, group, dir, home).await? };
     let local = local_member(host, group, dir, home.identity())?;
-    let recovered = home.recovered();
-    let is_copy = was_member && recovered.fenced.is_none() && host.copied_groups.contains(group);
-    let floor = match recovered.memberships.last().filter(|_| is_copy) {
-        Some((_, members)) => Some(wait_for_voters(host, local, members).await?),
-        None => None,
-    };
-    host.copied_groups.set_floor(group, floor);
-    if was_member && let Some(why) = rollback::check(host, local, &recovered).await {
+    if !was_member {
+        host.copied_groups.set_floor(group, None);
+    } else if let Some(why) = rollback::check(host, local, &home.recovered()).await? {
+        host.peers.present_doubt(group, true);
         tracing::error!(group, "this member of group {group} is fenced: {why}");
         let dir = dir.to_path_buf();
         let fence =
@@ -188,33 +182,6 @@ async fn join_or_check<D: GroupDirectory>(
         return blocking(group, fence).await;
     }
     Ok((home, local))
-}
-
-/// Waits until a member whose folder is a copy has heard enough voters.
-async fn wait_for_voters(
-    host: &HostCore,
-    local: LocalMember,
-    members: &Membership,
-) -> Result<VoteFloor, GroupError> {
-    let group = local.group;
-    let log_limiter = LogLimiter::default();
-    let mut stopping = host.groups.stopping();
-    let mut heard = rollback::HeardLogs::default();
-    loop {
-        heard.collect(host, group).await;
-        let awaited = heard.awaited(host, local.member, members);
-        if awaited.is_empty() {
-            return Ok(heard.floor(host, members));
-        }
-        let why = waiting_reason(&awaited);
-        if log_limiter.is_news("awaited", &why) {
-            tracing::warn!(group, "group {group} does not start yet: {why}");
-        }
-        host.copied_groups.set_awaited(group, awaited);
-        for _ in 0..POLLS_PER_HANDSHAKE {
-            pause(&mut stopping, group).await?;
-        }
-    }
 }
 
 /// Waits until group 0 runs here: a fenced host takes part in no group.
@@ -233,7 +200,10 @@ async fn wait_for_host(host: &HostCore, group: u64) -> Result<(), GroupError> {
     }
 }
 
-async fn pause(stopping: &mut watch::Receiver<bool>, group: u64) -> Result<(), GroupError> {
+pub(super) async fn pause(
+    stopping: &mut watch::Receiver<bool>,
+    group: u64,
+) -> Result<(), GroupError> {
     match env::timeout(POLL_EVERY, stopping.wait_for(|stopping| *stopping)).await {
         Ok(_) => Err(GroupError::Stopping(group)),
         Err(_) => Ok(()),

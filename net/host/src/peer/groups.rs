@@ -16,7 +16,7 @@ use holdfast_consensus::capabilities::Capabilities;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::{Message, SendLane};
 use holdfast_consensus::peer_records::PeerRecord;
-use holdfast_consensus::wire::{Frame, FrameKind, decode_message, put_frame};
+use holdfast_consensus::wire::{Frame, FrameKind, Introduction, decode_message, put_frame};
 use holdfast_consensus::{ClusterId, MemberId, Membership};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -268,10 +268,11 @@ impl Ports {
 
     /// Gives each group the peer's records about its local member, before any message from that
     /// connection.
-    pub(super) fn add_records(&self, peer: &Hello, records: &[(u64, PeerRecord)]) {
+    pub(super) fn add_records(&self, peer: &Hello, introduction: &Introduction) {
         for port in self.all() {
-            if port.add_records(records_about((port.group, port.member), records)) {
-                (port.deliver)(PeerEvent::Hello(Box::new(peer.clone())));
+            if port.add_records(records_about((port.group, port.member), &introduction.in_groups)) {
+                let is_witness = introduction.is_witness_in(port.group);
+                (port.deliver)(PeerEvent::Hello { hello: Box::new(peer.clone()), is_witness });
             }
         }
     }

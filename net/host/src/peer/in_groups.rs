@@ -28,6 +28,8 @@ struct GroupEntry {
     members: Vec<MemberId>,
     /// The durable term and log of the local member, while its directory is open.
     log: Option<VoteFloor>,
+    /// That log is fenced or a copy. Group 0 has an entry for this alone.
+    is_doubtful: bool,
 }
 
 /// Peer records by group number.
@@ -95,6 +97,11 @@ impl GroupRecords {
         self.lock().iter().filter_map(|(group, entry)| Some((*group, entry.log?))).collect()
     }
 
+    /// The groups in which the local member is no witness.
+    pub(super) fn doubtful(&self) -> Vec<u64> {
+        self.lock().iter().filter(|(_, entry)| entry.is_doubtful).map(|(group, _)| *group).collect()
+    }
+
     /// Returns the record about one member of one group.
     pub(super) fn of(&self, group: u64, member: MemberId) -> Option<PeerRecord> {
         self.lock().get(&group)?.records.all().find(|record| record.of == member).copied()
@@ -133,31 +140,40 @@ async fn fetch(shared: Arc<Shared>, peer: Arc<Peer>) -> (String, Introduction) {
     }
 }
 
+/// A handshake in progress, which yields the peer's name and introduction.
+type Handshake = env::Task<Result<(String, Introduction), env::Elapsed>>;
+
 impl Peers {
-    /// The current introductions of the peers that respond in time, by name.
-    pub(crate) async fn introductions(&self, within: Duration) -> Vec<(String, Introduction)> {
-        let mut fetches = Vec::new();
-        for peer in self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow()) {
-            // The transport may adopt a connection that this attempt leaves unfinished.
-            let _entered = self.shared.runtime.enter();
-            fetches.push(env::spawn(timeout(within, fetch(Arc::clone(&self.shared), peer))));
-        }
-        env::join_all(fetches).await.into_iter().flatten().collect()
+    /// Starts a new handshake with every peer, and gives up after this time. Each one delivers a hello.
+    pub(crate) fn repeat_handshakes(&self, within: Duration) -> Vec<Handshake> {
+        // The transport may adopt a connection that an attempt leaves unfinished.
+        let _entered = self.shared.runtime.enter();
+        let wanted = self.shared.peers().into_iter().filter(|peer| *peer.wanted.borrow());
+        let attempt = |peer| timeout(within, fetch(Arc::clone(&self.shared), peer));
+        wanted.map(attempt).map(env::spawn).collect()
     }
 
-    /// Collects the records about a local member from this node and from every peer that responds
-    /// in time. A peer that is down delivers its records when it reconnects.
-    pub(crate) async fn collect_records(
+    /// The current introductions of the peers that respond in time, by name.
+    pub(crate) async fn introductions(&self, within: Duration) -> Vec<(String, Introduction)> {
+        env::join_all(self.repeat_handshakes(within)).await.into_iter().flatten().collect()
+    }
+
+    /// The records about a local member, from this node and from these peers. A peer that is down delivers its records when
+    /// it reconnects.
+    pub(crate) fn records_about(
         &self,
-        identity: LocalMember,
-        within: Duration,
+        local: LocalMember,
+        introductions: &[(String, Introduction)],
     ) -> Vec<PeerRecord> {
-        let LocalMember { group, member, .. } = identity;
-        let introductions = self.introductions(within).await;
-        let responses = Vec::from_iter(introductions.into_iter().flat_map(|(_, it)| it.in_groups));
-        records_about((group, member), &responses)
-            .chain(self.shared.in_groups.of(group, member))
-            .collect()
+        let LocalMember { group, member, .. } = local;
+        let of_peers =
+            introductions.iter().flat_map(|(_, it)| records_about((group, member), &it.in_groups));
+        of_peers.chain(self.shared.in_groups.of(group, member)).collect()
+    }
+
+    /// Sets whether later hellos say that the local log of a group is fenced or a copy.
+    pub(crate) fn present_doubt(&self, group: u64, is_doubtful: bool) {
+        self.shared.in_groups.lock().entry(group).or_default().is_doubtful = is_doubtful;
     }
 
     /// Sets what later hellos say about the log of an additional group.

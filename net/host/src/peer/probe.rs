@@ -8,7 +8,7 @@ use super::{PEERS_MAX, Peers, Shared};
 use crate::clock;
 use holdfast_consensus::handshake::Hello;
 use holdfast_consensus::message::SendLane;
-use holdfast_consensus::rivals::{Rivals, is_restored};
+use holdfast_consensus::rivals::{Rivals, Served, is_restored};
 use holdfast_consensus::wire::Introduction;
 use holdfast_env as env;
 use std::collections::BTreeSet;
@@ -44,8 +44,16 @@ impl Sightings {
         }
     }
 
+    pub(super) fn served(&self) -> Served {
+        lock(&self.rivals).served()
+    }
+
     pub(super) fn record(&self, me: &Hello, peer: &Hello, introduction: &Introduction) {
-        if lock(&self.rivals).observe(clock::now(), me, peer) {
+        let mut rivals = lock(&self.rivals);
+        if rivals.observe(clock::now(), me, peer, introduction.served) {
+            // The next handshake must say whether this member yields, even if its replica does not run yet.
+            rivals.displacing(clock::now(), me);
+            drop(rivals);
             let mut targets = lock(&self.targets);
             let room = PEERS_MAX.saturating_sub(targets.len());
             targets.extend(introduction.others.iter().take(room).cloned());
@@ -72,11 +80,12 @@ impl Peers {
     }
 }
 
-/// The source of a restored member may return at any time, and may not know the member's address.
+/// The source of a restored member may return at any time, and may not know the member's address. A member that yields
+/// must learn when its rival does.
 pub(super) async fn probe_loop(shared: Arc<Shared>) {
     let mut closed = shared.closed.subscribe();
     while env::timeout(PROBE_EVERY, closed.wait_for(|closed| *closed)).await.is_err() {
-        if is_restored(&shared.me()) {
+        if is_restored(&shared.me()) || shared.sightings.served() == Served::Yields {
             // An unreachable node must not delay the next handshake with the others.
             env::spawn(probe_all(Arc::clone(&shared), targets(&shared)));
         }

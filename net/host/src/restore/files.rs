@@ -44,7 +44,14 @@ fn temporary_file(data_dir: &Path) -> io::Result<RealFile> {
 
 /// True if a member has used this directory.
 pub fn is_data_dir(disk: &RealDisk) -> io::Result<bool> {
-    Ok(last_folder(disk)? > 0 || EVIDENCE.iter().any(|name| disk.inode(name).is_ok()))
+    let is_file = |name: &&str| match disk.is_dir(name) {
+        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            Ok(false)
+        }
+        found => found.map(|is_dir| !is_dir),
+    };
+    let found: Vec<bool> = EVIDENCE.iter().map(is_file).collect::<io::Result<_>>()?;
+    Ok(last_folder(disk)? > 0 || found.contains(&true))
 }
 
 /// Those of the names that exist.

@@ -137,8 +137,9 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
         let write = |file: &_| export::write(&state.view(), file, &BackupCall::default());
         export::replace(disk, IMAGE, &format!("{IMAGE}.new"), write).map_err(&failed)?;
         // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
-        let earlier = atomic_file::read(disk, RESTORED, RECORD_MAX).map_err(failed)?;
-        Ok(earlier.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(source))
+        let earlier = atomic_file::read(disk, RESTORED, RECORD_MAX).map_err(&failed)?;
+        let earlier = earlier.map(|text| crate::rivals::parse_source(RESTORED, &text));
+        Ok(earlier.transpose().map_err(failed)?.unwrap_or(source))
     }
 
     fn open(disk: &RealDisk, _: &Source) -> Result<Option<Backup>, Self::Error> {

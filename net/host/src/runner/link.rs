@@ -126,6 +126,8 @@ impl Link {
         replica: &Replica<RealLog, M>,
         status: &ReplicaStatus,
     ) {
+        let is_doubtful = status.fenced.is_some() || self.host.copied_groups.contains(self.group);
+        self.host.peers.present_doubt(self.group, is_doubtful);
         let Kind::Primary { named, dialled, .. } = &mut self.kind else {
             let log = VoteFloor { term: replica.core().durable_term(), last: status.proved };
             return self.host.peers.present_group_log(self.group, Some(log));
@@ -135,6 +137,9 @@ impl Link {
         *named = Some(core.named_at()).filter(|at| *at > Index(0)).unwrap_or(*named);
         let at = core.membership().0;
         peers.led_by(status.leader);
+        if status.not_ready.is_none() {
+            peers.rivals().on_ready();
+        }
         peers.present_member(
             Configured { at, committed: at <= status.commit, named: *named },
             |me| {

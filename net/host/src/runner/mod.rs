@@ -242,7 +242,9 @@ impl<M: StateMachine> Runner<M> {
         match &displaced {
             _ if self.link.group != 0 => {}
             Some(why) => tracing::error!("{why}"),
-            None => tracing::info!("the other cluster has stopped, so this member serves"),
+            None => {
+                tracing::info!("the other cluster has stopped or yields, so this member serves")
+            }
         }
         (self.displaced, self.publish_at) = (displaced, Some(0));
     }
@@ -250,8 +252,8 @@ impl<M: StateMachine> Runner<M> {
     /// Adds an input to the next step. Returns false if the loop must end immediately.
     fn take(&mut self, input: Input) -> bool {
         match input {
-            Input::Peer(PeerEvent::Message { message, .. })
-                if self.displaced.is_some() && message.is_call() => {}
+            // Its vote or its acknowledgement would give another member of this cluster a quorum.
+            Input::Peer(PeerEvent::Message { .. }) if self.displaced.is_some() => {}
             Input::Peer(PeerEvent::Message { message, .. })
                 if self.is_drained()
                     && matches!(&*message, Message::Append { entries, .. } if !entries.is_empty()) =>
@@ -266,7 +268,7 @@ impl<M: StateMachine> Runner<M> {
                 self.burst.extend(reject_undelivered(to, *message))
             }
             Input::Peer(PeerEvent::Reset(peer)) => self.burst.push(ReplicaInput::PeerReset(peer)),
-            Input::Peer(PeerEvent::Hello(_)) => self.check_for_rollback(),
+            Input::Peer(PeerEvent::Hello { .. }) => self.check_for_rollback(),
             Input::Peer(PeerEvent::Gone(_)) => {}
             Input::Done(done) => {
                 let done =
@@ -457,11 +459,12 @@ impl<M: StateMachine> Runner<M> {
             self.past_members.extend(status.membership.names.keys().map(|id| (*id, None)));
         }
         let dispute = self.report_divergence();
+        self.replica.set_rejects_clients(dispute.is_some() || self.displaced.is_some());
         let core = self.replica.core();
         self.handle.metrics.leased.store(core.leased(self.now).is_some().into(), Ordering::Relaxed);
         self.handle.state.set_leaving(core.leaving());
-        self.link.update_hello(&self.replica, &status);
         self.link.host.copied_groups.on_progress(self.link.group, core);
+        self.link.update_hello(&self.replica, &status);
         self.has_been_ready |= status.not_ready.is_none();
         self.handle.state.update(|p| {
             p.dispute = dispute;

@@ -65,7 +65,7 @@ impl Startup {
                 }
             }
             step = match self.next_event(listens.unwrap_or(UPDATE_EVERY)).await {
-                Some(Event::Hello(hello)) => bootstrap.hello(&hello),
+                Some(Event::Hello { hello, .. }) => bootstrap.hello(&hello),
                 Some(Event::Gone(name)) => {
                     bootstrap.gone(&name);
                     bootstrap.step()

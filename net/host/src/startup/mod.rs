@@ -51,7 +51,7 @@ const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 /// An input that matters before the replica runs.
 enum Event {
-    Hello(Box<Hello>),
+    Hello { hello: Box<Hello>, is_witness: bool },
     Gone(String),
     Stop,
 }
@@ -91,8 +91,8 @@ impl Startup {
         let executor = Arc::new(Executor::start("holdfast-raft").map_err(HostError::Thread)?);
         let ((sender, inbox), metrics) = (inbox(), Arc::new(Metrics::default()));
         let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
-        let (primary, remembered) =
-            (Handle::new(sender, Arc::clone(&metrics), CALL_BYTES), remembered::read(dir));
+        let primary = Handle::new(sender, Arc::clone(&metrics), CALL_BYTES);
+        let remembered = remembered::read(dir).map_err(disk_error)?;
         let to_loop = primary.clone();
         let deliver = Arc::new(move |event| {
             to_loop.send(Input::Peer(event));
@@ -170,6 +170,8 @@ impl Startup {
             me.membership =
                 recovered.memberships.last().map(|(_, m)| m.clone()).unwrap_or_default();
         });
+        peers.present_doubt(0, self.remembered.is_copy || recovered.fenced.is_some());
+        peers.rivals().is_lineage_unknown = self.host.settings.is_lineage_unknown;
         self.remembered.restore_records(peers);
         peers.start_on(listener);
         Ok(())
@@ -185,7 +187,13 @@ impl Startup {
         // A new member has not voted or acknowledged anything, so it cannot have been rolled back.
         if directory.is_formed() {
             self.host.look_for_rivals(&self.disk).await?;
-            Ok(self.check_for_rollback(directory).await?)
+            if !self.check_for_rollback(directory).await? {
+                return Ok(false);
+            }
+            // As in `next_event`, the timer must outlive the caller's runtime.
+            let _entered = self.executor.enter();
+            self.host.look_for_descendants().await;
+            Ok(true)
         } else {
             self.bootstrap(directory, on_bootstrap).await
         }
@@ -249,7 +257,9 @@ impl Startup {
         // The timer must outlive the caller's runtime. This thread runs nothing else while it waits.
         let _entered = self.executor.enter();
         match self.inbox.next(within).await? {
-            Input::Peer(PeerEvent::Hello(hello)) => return Some(Event::Hello(hello)),
+            Input::Peer(PeerEvent::Hello { hello, is_witness }) => {
+                return Some(Event::Hello { hello, is_witness });
+            }
             Input::Peer(PeerEvent::Gone(name)) => return Some(Event::Gone(name)),
             Input::Stop => return Some(Event::Stop),
             Input::Call(call) => {

@@ -10,6 +10,9 @@
 //!
 //! A copy waits for its peers without a time limit. A directory without the file is not known to be
 //! one, so an operator removes the file to consent to a start without them.
+//!
+//! Invariant: only that removal is consent. A file that cannot be read fails the start, and one that is damaged counts as
+//! a copy.
 
 use crate::clock;
 use crate::handle::state::Phase;
@@ -33,6 +36,8 @@ use std::time::Duration;
 
 const FILE: &str = "peers";
 const TEMP_FILE: &str = "peers.new";
+/// The line of a member that has served clients.
+const SERVED: &str = "served";
 /// The interval is short because a node may be killed soon after it first connects to its peers.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How often the file is rewritten if only acknowledgements have changed.
@@ -55,6 +60,8 @@ pub(super) struct Contents {
     pub(super) builds: Builds,
     /// See [`CopiedGroups`](crate::copies::CopiedGroups).
     copied_groups: BTreeSet<u64>,
+    /// See [`Served::has_served`](holdfast_consensus::rivals::Served::has_served).
+    has_served: bool,
 }
 
 fn history(me: &Hello) -> String {
@@ -64,6 +71,7 @@ fn history(me: &Hello) -> String {
 impl Contents {
     fn of(host: &HostCore) -> Self {
         let peers = &host.peers;
+        let has_served = peers.rivals().served().has_served();
         Self {
             builds: host
                 .member_builds()
@@ -75,6 +83,7 @@ impl Contents {
             in_groups: peers.group_records(),
             history: Some(history(&peers.me())),
             copied_groups: host.copied_groups.additional(),
+            has_served,
         }
     }
 
@@ -90,6 +99,7 @@ impl Contents {
             |(group, record): (u64, PeerRecord)| (group, record.of, record.term, record.voted_for);
         (&self.addresses, &self.history) != (&written.addresses, &written.history)
             || self.builds != written.builds
+            || self.has_served != written.has_served
             || self.copied_groups != written.copied_groups
             || !self.all_records().map(vote_state).eq(written.all_records().map(vote_state))
     }
@@ -110,21 +120,19 @@ impl FileId {
         Ok(Self { inode: disk.inode(name)?, born })
     }
 
-    /// True if `text` was written to another file. Earlier builds wrote no birth time, and a
-    /// truncated line shows nothing.
-    fn differs_from_that_in(self, text: &str) -> bool {
-        let lines = || text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
-        let field = |name| lines().find_map(|line| line.strip_prefix(name));
+    /// True if `text` names this file. Earlier builds wrote no birth time.
+    fn is_named_in(self, text: &str) -> bool {
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
         let births = field("born=").zip(self.born);
-        field("inode=").is_some_and(|named| named != self.inode.to_string())
-            || births.is_some_and(|(named, born)| named != born.to_string())
+        field("inode=").is_some_and(|named| named == self.inode.to_string())
+            && births.is_none_or(|(named, born)| named == born.to_string())
     }
 }
 
 /// The result of reading the file at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PeersFile {
-    /// The file is a copy, and so is the rest of the directory.
+    /// The file is a copy, and so is the rest of the directory. A damaged file may be one.
     pub(super) is_copy: bool,
     pub(super) contents: Contents,
 }
@@ -140,6 +148,9 @@ impl PeersFile {
         if self.belongs_to(&peers.me()) {
             peers.restore_records(&self.contents.records);
             peers.restore_group_records(&self.contents.in_groups);
+            if self.contents.has_served {
+                peers.rivals().recall_service();
+            }
         }
     }
 
@@ -161,35 +172,39 @@ impl PeersFile {
     }
 }
 
-/// Reads the file. A missing or unreadable file counts as empty.
-pub(super) fn read(dir: &Path) -> PeersFile {
-    let path = dir.join(FILE);
-    let read = || -> io::Result<(FileId, String)> {
-        let disk = env::open_disk(dir)?;
-        let file = FileId::of(&disk, FILE)?;
-        let bytes = atomic_file::read(&disk, FILE, BYTES_MAX)?.ok_or(io::ErrorKind::NotFound)?;
-        Ok((file, String::from_utf8(bytes).map_err(io::Error::other)?))
+/// Reads the file. A missing file counts as empty.
+pub(super) fn read(dir: &Path) -> io::Result<PeersFile> {
+    let disk = env::open_disk(dir)?;
+    let read = || {
+        let Some(bytes) = atomic_file::read(&disk, FILE, BYTES_MAX)? else {
+            return Ok(PeersFile::default());
+        };
+        Ok(parse(FileId::of(&disk, FILE)?, &String::from_utf8_lossy(&bytes)))
     };
-    match read() {
-        Ok((file, text)) => return parse(file, &text),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-        Err(e) => {
-            tracing::warn!(
-                "{}: {e}; the file is not needed if initial_members lists all members",
-                path.display()
-            );
-        }
-    }
-    PeersFile::default()
+    read().map_err(|e: io::Error| {
+        let why = format!(
+            "cannot read `{FILE}`, which shows whether this directory is an older copy: {e}. Check the disk and the \
+             file's permissions"
+        );
+        io::Error::new(e.kind(), why)
+    })
 }
 
 fn parse(file: FileId, text: &str) -> PeersFile {
-    let is_copy = file.differs_from_that_in(text);
-    if is_copy {
+    let is_damaged = !text.ends_with('\n') || text.contains(['\0', char::REPLACEMENT_CHARACTER]);
+    let is_copy = is_damaged || !file.is_named_in(text);
+    if is_damaged {
+        tracing::warn!(
+            "`{FILE}` is damaged, so this data directory counts as a copy. If the disk has had a fault that has ended, \
+             restart the node"
+        );
+    } else if is_copy {
         tracing::info!(
             "this data directory is a copy; ignoring the peer addresses and versions stored in it"
         );
     }
+    // The last line may have lost some digits.
+    let text = text.rfind('\n').map_or("", |end| &text[..end]);
     let entry = |line: &str| {
         let (name, address) = line.split_once(" is at ").filter(|_| !is_copy)?;
         Some(PeerAddress { name: name.to_owned(), address: address.to_owned() })
@@ -205,6 +220,7 @@ fn parse(file: FileId, text: &str) -> PeersFile {
         history: text.lines().find_map(|line| line.strip_prefix("history=")).map(str::to_owned),
         builds: text.lines().filter(|_| !is_copy).filter_map(build).collect(),
         copied_groups: text.lines().filter_map(copied_group).collect(),
+        has_served: text.lines().any(|line| line == SERVED),
     };
     PeersFile { is_copy, contents }
 }
@@ -259,6 +275,7 @@ fn render(FileId { inode, born }: FileId, contents: &Contents) -> String {
     text.extend(born.map(|born| format!("born={born}\n")));
     text.extend(contents.history.iter().map(|history| format!("history={history}\n")));
     text.extend(contents.copied_groups.iter().map(|group| format!("copied group {group}\n")));
+    text.extend(contents.has_served.then(|| format!("{SERVED}\n")));
     for PeerAddress { name, address } in &contents.addresses {
         // Writing to a string cannot fail.
         if writeln!(text, "{name} is at {address}").is_err() {}
@@ -309,7 +326,8 @@ fn must_remain_a_copy(host: &HostCore) -> bool {
 /// Persists the last changes during a graceful shutdown.
 pub(super) fn write_at_shutdown(host: &HostCore) {
     if !must_remain_a_copy(host)
-        && read(&host.settings.data_dir).written() != Some(Contents::of(host))
+        && read(&host.settings.data_dir).ok().and_then(|it| it.written())
+            != Some(Contents::of(host))
         && let Err(e) = persist(host)
     {
         tracing::warn!("failed to persist the peers file: {e}");
@@ -369,6 +387,7 @@ mod tests {
             history: Some(history(&member(9, 0))),
             builds: [(of, ("0.1.0".to_owned(), 1020))].into(),
             copied_groups: [7].into(),
+            has_served: true,
         }
     }
 
@@ -379,15 +398,25 @@ mod tests {
     #[test]
     fn file_round_trips_and_a_copy_keeps_only_records() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(read(dir.path()), PeersFile::default(), "an older directory has none");
+        assert_eq!(
+            read(dir.path()).expect("it is readable"),
+            PeersFile::default(),
+            "an older directory has none"
+        );
         for port in [1, 2] {
             write(dir.path(), &sample(port)).expect("written");
-            assert_eq!(read(dir.path()), PeersFile { is_copy: false, contents: sample(port) });
+            assert_eq!(
+                read(dir.path()).expect("it is readable"),
+                PeersFile { is_copy: false, contents: sample(port) }
+            );
         }
         let copy = tempfile::tempdir().expect("a directory");
         fs::copy(dir.path().join(FILE), copy.path().join(FILE)).expect("copied");
         let contents = Contents { addresses: Vec::new(), builds: Builds::new(), ..sample(2) };
-        assert_eq!(read(copy.path()), PeersFile { is_copy: true, contents });
+        assert_eq!(
+            read(copy.path()).expect("it is readable"),
+            PeersFile { is_copy: true, contents }
+        );
     }
 
     /// ext4 reuses the inode numbers of a removed directory, so a restored file can get its old number.
@@ -404,7 +433,7 @@ mod tests {
         fs::remove_file(&path).expect("removed");
         fs::write(&path, "").expect("created");
         fs::write(&path, backup.replace(&original, &inode())).expect("restored");
-        assert!(read(dir.path()).is_copy);
+        assert!(read(dir.path()).expect("it is readable").is_copy);
     }
 
     #[test]
@@ -415,14 +444,22 @@ mod tests {
         let text = fs::read_to_string(&path).expect("read");
         let released = text.split_inclusive('\n').filter(|line| !line.starts_with("born="));
         fs::write(&path, released.collect::<String>()).expect("written");
-        assert_eq!(read(dir.path()), PeersFile { is_copy: false, contents: sample(1) });
+        assert_eq!(
+            read(dir.path()).expect("it is readable"),
+            PeersFile { is_copy: false, contents: sample(1) }
+        );
     }
 
     #[test]
-    fn truncated_file_is_no_copy() {
+    fn a_damaged_file_counts_as_a_copy() {
         let file = FileId { inode: 1234, born: Some(5678) };
         let text = render(file, &sample(1));
-        assert!((0..text.len()).all(|end| !parse(file, &text[..end]).is_copy));
+        assert!(!parse(file, &text).is_copy);
+        let header = text.split_inclusive('\n').next().expect("it has lines");
+        let zeroed = text.replace("copied", "\0\0\0\0\0\0");
+        for damaged in ["", "\0\0", header, text.trim_end(), &zeroed] {
+            assert!(parse(file, damaged).is_copy, "{damaged:?}");
+        }
     }
 
     #[test]
@@ -437,12 +474,10 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_file_does_not_prevent_startup() {
+    fn an_unreadable_file_is_an_error() {
         let dir = tempfile::tempdir().expect("a directory");
-        fs::write(dir.path().join(FILE), [0xff, 0, 7]).expect("written");
-        assert_eq!(read(dir.path()), PeersFile::default());
-        fs::remove_file(dir.path().join(FILE)).expect("removed");
         fs::create_dir(dir.path().join(FILE)).expect("made");
-        assert_eq!(read(dir.path()), PeersFile::default());
+        let error = read(dir.path()).expect_err("it is not absent");
+        assert!(error.to_string().contains("Check the disk"), "{error}");
     }
 }

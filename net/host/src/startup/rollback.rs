@@ -15,7 +15,11 @@ use std::time::Duration;
 /// What a start on this directory would wait for without a time limit, because it is a copy.
 #[must_use]
 pub fn wait_of_copy(dir: &Path, member: MemberId, recovered: &Recovered) -> Option<String> {
-    let check = RollbackCheck::start(0, member, recovered, 0, remembered::read(dir).is_copy)?;
+    let is_copy = match remembered::read(dir) {
+        Ok(file) => file.is_copy,
+        Err(why) => return Some(why.to_string()),
+    };
+    let check = RollbackCheck::start(0, member, recovered, 0, is_copy)?;
     match check.wait(Micros::MAX)? {
         Wait::Voters(names) => Some(waiting_reason(&names)),
         Wait::AtMost(_) => None,
@@ -39,10 +43,12 @@ impl Startup {
         );
         let Some(mut check) = check else { return Ok(true) };
         let log_limiter = LogLimiter::default();
+        let mut asked_at = clock::instant();
         loop {
             if let Some(why) = check.verdict(&host.peers.told()) {
                 let why = rollback_reason(&why);
                 tracing::error!("{why}");
+                host.peers.present_doubt(0, true);
                 directory.fence(&why)?;
                 break;
             }
@@ -52,11 +58,16 @@ impl Startup {
                 Some(Wait::Voters(names)) => {
                     let missed = reach::unreachable_hint(&host.peers.missed());
                     self.report(&log_limiter, waiting_reason(&names) + &missed, false);
+                    // A peer that was a copy itself may have caught up since its last hello.
+                    if clock::since(asked_at) >= super::UPDATE_EVERY {
+                        asked_at = clock::instant();
+                        host.peers.repeat_handshakes(super::UPDATE_EVERY);
+                    }
                     super::UPDATE_EVERY
                 }
             };
             match self.next_event(within).await {
-                Some(Event::Hello(hello)) => check.heard(&hello),
+                Some(Event::Hello { hello, is_witness }) => check.heard(&hello, is_witness),
                 Some(Event::Stop) => return Ok(false),
                 Some(Event::Gone(_)) | None => {}
             }

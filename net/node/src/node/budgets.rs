@@ -1,8 +1,10 @@
-//! Exchanges disk budgets with the other members, so that all of them derive the same quota.
+//! Exchanges disk budgets with the other members, so that all of them derive the same quota and take turns at closing
+//! their stores.
 
 use super::Node;
 use holdfast_consensus::{MemberId, Micros};
 use holdfast_controller::budgets::Budgets;
+use holdfast_controller::turns::{self, Participant, Turns};
 use holdfast_host::clock;
 use holdfast_host::internal::Unfit;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +17,7 @@ const RESEND_AFTER: Micros = 5_000_000;
 #[derive(Default)]
 pub(crate) struct Exchange {
     table: Mutex<Budgets>,
+    turns: Mutex<Turns>,
     /// Notified for each table that a peer sends.
     pub(crate) received: Notify,
 }
@@ -27,14 +30,20 @@ impl Node {
         self.budgets.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn turns(&self) -> MutexGuard<'_, Turns> {
+        self.budgets.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Call it before the transport starts.
     pub(crate) fn receive_budgets(self: &Arc<Self>) {
+        self.disk_budget.set_turn(false);
         let node = Arc::downgrade(self);
         self.peers().on_admin(move |from, message| {
             let Some(node) = node.upgrade() else { return };
             if let Err(why) = node.budgets().merge(message) {
                 tracing::debug!("member {from} has sent an {why}");
             }
+            node.turns().receive(clock::now(), from, message);
             node.budgets.received.notify_one();
         });
     }
@@ -58,15 +67,40 @@ impl Node {
         // A member without a configuration answers those that it has heard of.
         let members = BTreeSet::from_iter(table.members().chain(membership.names.keys().copied()));
         drop(table);
-        let now = clock::now();
-        sent.retain(|_, (earlier, at)| *earlier == message && now < *at + RESEND_AFTER);
-        for member in members.iter().filter(|member| **member != me) {
-            if !sent.contains_key(member)
-                && self.peers().accepts_admin(*member)
-                && self.peers().send_admin(*member, &message)
-            {
-                sent.insert(*member, (message.clone(), now));
+        for member in members.into_iter().filter(|member| *member != me) {
+            self.send_if_news(sent, member, message.clone(), RESEND_AFTER);
+        }
+        sent.retain(|_, (_, at)| clock::now() < *at + RESEND_AFTER);
+    }
+
+    /// Asks the other members for a turn if a store needs to close, and responds to their requests.
+    pub(crate) fn exchange_turns(&self, sent: &mut Sent) {
+        let published = self.published();
+        let Some(replica) = &published.replica else { return };
+        let me = Participant {
+            member: replica.member,
+            leads: published.leads_since.is_some(),
+            needs_turn: self.disk_budget.needs_turn(),
+        };
+        let mut connected = replica.membership.members();
+        connected.retain(|member| *member != me.member && self.peers().accepts_admin(*member));
+        let mut turns = self.turns();
+        self.disk_budget.set_turn(turns.advance(clock::now(), me, &connected));
+        sent.retain(|member, _| connected.contains(member));
+        for member in connected {
+            if let Some(message) = turns.message(member) {
+                self.send_if_news(sent, member, message, turns::REPEAT_AFTER);
             }
+        }
+    }
+
+    /// Sends a message, unless the member was sent the same one within this time.
+    fn send_if_news(&self, sent: &mut Sent, to: MemberId, message: Vec<u8>, within: Micros) {
+        let now = clock::now();
+        let is_known =
+            sent.get(&to).is_some_and(|(last, at)| *last == message && now < *at + within);
+        if !is_known && self.peers().accepts_admin(to) && self.peers().send_admin(to, &message) {
+            sent.insert(to, (message, now));
         }
     }
 

@@ -138,7 +138,11 @@ pub fn plan_text(plan: &Plan) -> String {
 /// Marks a store that a majority has contradicted for a rebuild, and returns the reason to stop.
 pub(crate) fn diverged(disk: &RealDisk, evidence: &str) -> StopReason {
     let then = match contradicted(disk, evidence) {
-        Ok(then) => then.remedy().to_owned(),
+        Ok(()) => {
+            "Start the node again: it sets this store aside and rebuilds it from its snapshot and \
+             log, or from another member. If it then stops again at once, those are wrong too"
+                .to_owned()
+        }
         Err(e) => format!(
             "Its store could not be marked for a rebuild, so the next start will use it again: {e}"
         ),

@@ -125,8 +125,10 @@ pub fn streams(
     };
     let record = metadata.image.omit_key(record_key(group).as_bytes());
     let (record, cluster) = (record.map_err(BackupError::from)?, metadata.identity.cluster);
-    let is_formed = env::open_disk(&data_dir.join(group_dir(group)))
-        .is_ok_and(|disk| disk.is_dir("formed").is_ok());
+    let marker = format!("{}/{}", group_dir(group), holdfast_log::layout::FORMED);
+    let is_formed = env::open_disk(data_dir)
+        .and_then(|disk| holdfast_log::disk::tree::exists(&disk, &marker))
+        .map_err(|why| RestoreError::Rejected(format!("cannot look for {marker}: {why}").into()))?;
     if !is_formed && !was_bootstrapped(record.as_deref(), cluster) {
         return Ok(None);
     }

@@ -14,9 +14,11 @@ const IDLE_MAX: Duration = Duration::from_secs(1);
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Node>) {
     let mut sent = Sent::new();
+    let mut sent_tickets = Sent::new();
     while !node.published().is_ending() {
         let progress = node.host.primary.state.next_progress();
         node.exchange_budgets(&mut sent);
+        node.exchange_turns(&mut sent_tickets);
         tokio::select! {
             biased;
             () = node.budgets.received.notified() => {}

@@ -21,10 +21,10 @@ impl World {
     pub(in crate::world) fn contradicted(&mut self, node: usize, why: &StopReason) -> Verdict {
         let n = &mut self.nodes[node];
         let why = why.to_string();
-        let then = contradicted(&n.disk, &why).map_err(script_error)?;
+        contradicted(&n.disk, &why).map_err(script_error)?;
         n.altered = false;
         self.note(Some(node), || {
-            What::life("contradicted", format!("stops: {why} {}", then.remedy()))
+            What::life("contradicted", format!("stops: {why}. Its next start rebuilds its store"))
         });
         self.crash(node, false);
         Ok(())
