@@ -19,6 +19,7 @@ use holdfast_node::restore::{
 use holdfast_sim_node::testbed::crashes::{
     Command, Image, Recording, Search, Start, Visit, replay,
 };
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -280,6 +281,22 @@ fn with_a_small_file_torn_or_missing() {
             search.damage_small_files(from, command);
         }
     });
+    println!("{search}");
+}
+
+#[test]
+fn with_each_disk_call_failing() {
+    let _testbed = Testbed::start();
+    let mut fixture = Fixture::new();
+    fixture.trio.stop_all();
+    let start = || start(&fixture.dir);
+    let search = Search::new(&fixture.dir, &start);
+    let stopped = Image::of(&fixture.dir, "stopped");
+    let faults = Cell::new(0);
+    fixture.commands(&search, &stopped, &|from, command| {
+        faults.update(|count| count + search.fail_calls(from, command));
+    });
+    assert!(faults.get() > 100, "only {} calls have failed", faults.get());
     println!("{search}");
 }
 

@@ -7,7 +7,10 @@ mod chromium;
 #[path = "../common/mod.rs"]
 mod common;
 mod crash_points;
+#[path = "../disputed_pair.rs"]
+mod disputed_pair;
 mod etcd_ranges;
+mod failed_calls;
 mod group_members;
 mod history;
 mod history_keys;

@@ -41,6 +41,7 @@ mod marks;
 mod nemesis;
 mod plan;
 mod run;
+mod second_event;
 mod setup;
 mod shrink;
 mod slots;

@@ -87,6 +87,8 @@ pub(crate) struct Setup {
     pub(crate) cache_kib: u64,
     pub(crate) disks: Disks,
     pub(crate) sizes: Sizes,
+    /// In an outage of the storage, reads return zeros instead of errors.
+    pub(crate) reads_zeros: bool,
 }
 
 /// The limits of a replica that have no setting.
@@ -175,6 +177,7 @@ impl Setup {
             ),
             disks,
             sizes: Sizes::draw(choices, is_large || disks.percent > 0 || passes_log_limit(plan)),
+            reads_zeros: choices.chance("reads-zeros", 500),
             focus,
             used,
         }
@@ -267,8 +270,15 @@ fn passes_log_limit(plan: Plan) -> bool {
 fn nodes(choices: &mut Choices, plan: Plan) -> usize {
     // Most plans take a voter away.
     let may_be_few = plan.is("none") || plan.is("embedded") || plan.stage == Stage::Disaster;
-    let sizes: &[_] =
-        if may_be_few { &[3, 3, 3, 3, 4, 5, 1, 2] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
+    // Several doubtful members are a minority only in a larger cluster.
+    let has_doubts = ["rollback", "rollback-of-streams", "dispute"].iter().any(|it| plan.is(it));
+    let sizes: &[_] = if may_be_few {
+        &[3, 3, 3, 3, 4, 5, 1, 2]
+    } else if has_doubts {
+        &[3, 3, 3, 3, 5, 5, 4, 5]
+    } else {
+        &[3, 3, 3, 3, 3, 3, 4, 5]
+    };
     usize::try_from(choices.choose("nodes", (1, 5), sizes)).expect("it is at most five")
 }
 

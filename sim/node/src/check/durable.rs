@@ -57,8 +57,9 @@ fn superblock(disk: &impl Disk) -> Result<Vec<u8>, String> {
     Ok(superblock)
 }
 
+/// Only damaged files are exempt. A member that may stop for another reason still keeps its order.
 fn is_exempt(machine: &Machine) -> bool {
-    machine.may_fail.get() || machine.is_scarred.get()
+    machine.may_fail.get() && machine.is_tampered.get() || machine.is_scarred.get()
 }
 
 impl Durable {

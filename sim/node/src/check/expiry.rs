@@ -1,4 +1,4 @@
-//! Checks that log time runs while the cluster can commit and stops otherwise, and that nothing expires late.
+//! Checks that log time runs while clients can renew and stops otherwise, and that nothing expires late.
 
 use super::ensure;
 use super::quorum::{Group, Truth, published, service_time, truth};
@@ -23,7 +23,7 @@ struct Stamp {
 #[derive(Default)]
 pub(super) struct LogTime {
     now: Stamp,
-    /// When the cluster may last have been able to commit.
+    /// When a client may last have been able to renew.
     able_at: Micros,
     /// When a leader that cannot commit may last have kept its followers counting.
     led_at: Micros,
@@ -95,13 +95,15 @@ impl LogTime {
         let is_elected = (0..group.replicas.len())
             .any(|it| group.replicas[it].elected_at >= Some(previous) && self.elected.insert(it));
         // A sole voter counts the time for which it is suspended.
-        if members.voters.len() < 2
+        let may_commit = members.voters.len() < 2
             || has_returned
             || has_committed
             || is_elected
             || group.reconfigured_at >= previous
-            || (0..world.machines.len()).any(can_lead)
-        {
+            || (0..world.machines.len()).any(can_lead);
+        // Every renewal needs the leader, which commits its own entries even while it rejects all clients.
+        let rejects_clients = state.as_ref().is_some_and(|it| it.dispute.is_some());
+        if may_commit && !rejects_clients {
             self.able_at = now;
         }
         let drift = (now - previous).div_ceil(SECOND / DRIFT_MAX);
@@ -109,7 +111,7 @@ impl LogTime {
             self.now.most += now - previous + drift;
         }
         let Some((leader, status)) = group.leader().zip(status) else { return };
-        if truth.works(0, leader, previous) {
+        if truth.works(0, leader, previous) && !rejects_clients {
             self.now.least += now - previous - drift;
         }
         let is_new = std::mem::replace(&mut self.now.id, status.last) < status.last;

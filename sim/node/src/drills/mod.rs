@@ -19,9 +19,9 @@ use crate::clients::operator::{self, voters};
 use crate::clients::request::Request;
 use crate::plan::Stage;
 use crate::slots::{self, Slot, pick};
-use crate::storage;
 use crate::world::machine::Machine;
 use crate::world::{World, sleep};
+use crate::{second_event, storage};
 use holdfast_service::Need;
 use holdfast_sim::choices::{Actor, Stream};
 use std::rc::Rc;
@@ -60,6 +60,11 @@ impl<'a> Drill<'a> {
         let others =
             Vec::from_iter(voters(self.world).into_iter().filter(|it| *it != self.machine.number));
         &self.world.machines[pick(&others, self.slot.machine)]
+    }
+
+    /// Runs a part of the drill, while second events strike any of the members.
+    async fn disturbed<T>(&self, part: impl Future<Output = T>) -> T {
+        second_event::during(self.world, &Vec::from_iter(finish::members(self.world)), part).await
     }
 
     fn request(&self) -> Request {
@@ -116,7 +121,7 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         "clone" => return world.check("identity", rivals::clone(&drill).await),
         "rival" => return world.check("identity", rivals::run(&drill).await),
         "rollback" | "rollback-of-streams" => return rollback::run(&drill).await,
-        "corruption" => storage::corrupt_in_turn(world).await,
+        "corruption" => drill.disturbed(storage::corrupt_in_turn(world)).await,
         "dispute" => {
             let verdict = storage::dispute::run(world, drill.machine, drill.slot).await;
             world.check("dispute", verdict.map_err(|why| why.to_string()));
@@ -133,7 +138,9 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         "full-disks" => {
             world.check("expiry", storage::space::full_disks(world, drill.machine).await)
         }
-        _ => drill.cause().await,
+        // It has no recovery, and a restart would begin the trash's day again.
+        "day-passed" => drill.cause().await,
+        _ => drill.disturbed(drill.cause()).await,
     }
     finish::run(world).await;
 }

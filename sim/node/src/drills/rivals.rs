@@ -2,34 +2,47 @@
 
 use super::Drill;
 use crate::check::ensure;
-use crate::check::finish::{WITHIN, eventually, is_ready, members, put};
+use crate::check::finish::{eventually, is_ready, members, put};
 use crate::clients::request::Request;
+use crate::second_event;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, sleep};
+use holdfast_consensus::Micros;
 use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_service::Need;
 use std::path::Path;
 
-/// Recovers one member although the others are not lost. It may serve only while they have no quorum.
-pub(super) async fn run(drill: &Drill<'_>) -> Result<(), String> {
-    let Drill { world, machine, .. } = *drill;
-    let survivor = drill.other();
-    let rest = Vec::from_iter(
-        members(world).filter(|it| ![machine.number, survivor.number].contains(&it.number)),
-    );
-    let write = async |at: &Machine| {
-        put(&Request::by_owner(world, at.number, Need::Recent)).await.map(drop)
-    };
-    let serves_nothing = async || {
-        let until = world.now() + 3 * SECOND / 2;
-        while world.now() < until {
-            let serves = is_ready(machine).is_ok() || write(machine).await.is_ok();
-            ensure!(!serves, "{} serves beside the cluster that it came from", machine.name);
-            sleep(SECOND / 20).await;
+async fn write(drill: &Drill<'_>, at: &Machine) -> Result<(), String> {
+    put(&Request::by_owner(drill.world, at.number, Need::Recent)).await.map(drop)
+}
+
+/// For this long, none of the `others` serves anything. Then `serving` takes a write.
+async fn serves_alone(
+    drill: &Drill<'_>,
+    serving: &Machine,
+    others: &[&Machine],
+    duration: Micros,
+) -> Result<(), String> {
+    let until = drill.world.now() + duration;
+    while drill.world.now() < until {
+        for other in others {
+            let serves = is_ready(other).is_ok() || write(drill, other).await.is_ok();
+            ensure!(!serves, "{} serves beside the cluster of {}", other.name, serving.name);
         }
-        eventually(world, ("progress", WITHIN), async || write(survivor).await).await;
-        Ok::<_, String>(())
-    };
+        sleep(SECOND / 20).await;
+    }
+    drill.retry(async || write(drill, serving).await).await;
+    Ok(())
+}
+
+/// Recovers one member although the others are not lost. It may serve only once they have no quorum. If it has, they do
+/// not take the cluster back when they boot.
+pub(super) async fn run(drill: &Drill<'_>) -> Result<(), String> {
+    let Drill { world, machine, slot, .. } = *drill;
+    let survivor = drill.other();
+    let old = Vec::from_iter(members(world).filter(|it| it.number != machine.number));
+    let old_cluster_serves =
+        async || serves_alone(drill, survivor, &[machine], 3 * SECOND / 2).await;
     // The other checkers assume one history.
     world.ledger.borrow_mut().is_closed = true;
     machine.is_enabled.set(false);
@@ -40,20 +53,25 @@ pub(super) async fn run(drill: &Drill<'_>) -> Result<(), String> {
     ensure!(matches!(recovered, Some(Ok(()))), "the recovery ends with {recovered:?}");
     machine.bootstraps.set(false);
     machine.is_enabled.set(true);
-    serves_nothing().await?;
+    old_cluster_serves().await?;
     world.cut_power(machine);
-    serves_nothing().await?;
-    for it in &rest {
-        it.is_enabled.set(false);
-        world.kill(it);
+    old_cluster_serves().await?;
+    for member in old.iter().filter(|_| slot.one_in("rolling restart", 2)) {
+        world.stop(member);
+        old_cluster_serves().await?;
+        drill.retry(async || is_ready(member)).await;
     }
-    eventually(world, ("progress", WITHIN), async || write(machine).await).await;
-    rest.iter().for_each(|it| it.is_enabled.set(true));
-    eventually(world, ("progress", WITHIN), async || write(survivor).await).await;
-    sleep(2 * SECOND).await;
-    serves_nothing().await?;
     world.mark("rival-displaced");
-    Ok(())
+
+    let keeps_running = |it: &Machine| it.number == survivor.number && slot.one_in("one runs", 2);
+    let lost = Vec::from_iter(old.iter().copied().filter(|it| !keeps_running(it)));
+    lost.iter().for_each(|it| world.keep_down(it));
+    drill.retry(async || write(drill, machine).await).await;
+    lost.iter().for_each(|it| it.down_until.set(0));
+    second_event::during(world, &lost, serves_alone(drill, machine, &old, 8 * SECOND)).await?;
+    serves_alone(drill, machine, &old, SECOND).await?;
+    world.cut_power(machine);
+    serves_alone(drill, machine, &old, 3 * SECOND).await
 }
 
 /// A copy of a running member starts on another machine. It must not take part, and the original keeps its place.

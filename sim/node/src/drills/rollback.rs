@@ -1,10 +1,15 @@
-//! Puts an older copy of a member's files back. The member has acknowledged entries since, so it must be fenced.
+//! Puts older copies of the members' files back, although they have acknowledged entries since.
+//!
+//! Promises: a member is fenced if its peers remember more than it has. Directories that are known to be copies lose no
+//! acknowledged write, as long as one member has kept it.
 
 use super::Drill;
 use crate::check::ensure;
 use crate::check::finish::{self, eventually, members};
 use crate::check::quorum::published;
+use crate::clients::operator::voters;
 use crate::clients::request::Request;
+use crate::second_event;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, sleep};
 use holdfast_consensus::Micros;
@@ -15,21 +20,65 @@ use std::collections::BTreeMap;
 /// How long late peers stay down.
 const LATE: Micros = 5 * SECOND;
 
+type Files = BTreeMap<String, Vec<u8>>;
+
 pub(super) async fn run(drill: &Drill<'_>) {
+    let of_streams = drill.slot.kind == "rollback-of-streams";
+    // Afterwards the peers have stored everything about the members but their acknowledgements.
+    write(drill, of_streams).await;
+    if drill.slot.one_in("bare majority", 2) {
+        of_a_bare_majority(drill, of_streams).await;
+    } else {
+        of_one_member(drill, of_streams).await;
+    }
+}
+
+async fn try_write(drill: &Drill<'_>, at: &Machine, of_streams: bool) -> Result<(), String> {
+    let request = || Request::by_owner(drill.world, at.number, Need::Recent);
+    finish::put(&request()).await?;
+    if of_streams { finish::append(request()).await } else { Ok(()) }
+}
+
+async fn write(drill: &Drill<'_>, of_streams: bool) {
+    let attempt = async || try_write(drill, drill.machine, of_streams).await;
+    eventually(drill.world, ("progress", 10 * SECOND), attempt).await;
+    sleep(SECOND / 2).await;
+}
+
+/// A bare majority acknowledges a write. Some of its members return as copies, and the others return late. The ledger
+/// notices if the write is replaced meanwhile.
+async fn of_a_bare_majority(drill: &Drill<'_>, of_streams: bool) {
     let Drill { world, machine, slot, .. } = *drill;
-    let of_streams = slot.kind == "rollback-of-streams";
-    let prefix = Machine::directory(of_streams.into());
-    let request = || Request::by_owner(world, machine.number, Need::Recent);
-    let write = async || {
-        finish::put(&request()).await?;
-        if of_streams { finish::append(request()).await } else { Ok(()) }
+    let mut all = Vec::from_iter(voters(world).into_iter().map(|it| &world.machines[it]));
+    all.sort_by_key(|it| it.number != machine.number);
+    let (holders, absent) = all.split_at(all.len() / 2 + 1);
+    let (copies, late) =
+        holders.split_at(holders.len() - slot.pick("late", &[1, 1, 2]).min(holders.len() - 1));
+    absent.iter().for_each(|it| world.keep_down(it));
+    let older = Vec::from_iter(copies.iter().map(|it| it.disk().files()));
+    write(drill, of_streams).await;
+    holders.iter().for_each(|it| world.keep_down(it));
+    for (copy, files) in copies.iter().zip(older) {
+        put_back(drill, copy, files, of_streams, true);
+    }
+    let write_beside = async |returning: &[&Machine]| {
+        returning.iter().for_each(|it| it.down_until.set(0));
+        let until = world.now() + 2 * LATE;
+        while world.now() < until {
+            let result = try_write(drill, absent[0], of_streams).await;
+            tracing::info!("a write beside the copies ends with {result:?}");
+            sleep(SECOND / 2).await;
+        }
     };
-    // Afterwards the peers have stored everything about the member but its acknowledgements.
-    eventually(world, ("progress", 10 * SECOND), &write).await;
-    sleep(SECOND / 2).await;
+    second_event::during(world, copies, write_beside(&[copies, absent].concat())).await;
+    write_beside(late).await;
+    world.mark("copies-waited");
+}
+
+async fn of_one_member(drill: &Drill<'_>, of_streams: bool) {
+    let Drill { world, machine, slot, .. } = *drill;
     let copy = machine.disk().files();
-    eventually(world, ("progress", 10 * SECOND), &write).await;
-    sleep(SECOND / 2).await;
+    write(drill, of_streams).await;
     // What the peers remember outlasts their restart. They store it every ten seconds, and when they stop.
     let peers = slot.pick("peers", &["run", "restart", "are slow", "crash", "restart", "are late"]);
     let others = || members(world).filter(|it| it.number != machine.number);
@@ -50,23 +99,36 @@ pub(super) async fn run(drill: &Drill<'_>) {
         }
         _ => {}
     }
+    let is_known_copy = put_back(drill, machine, copy, of_streams, slot.one_in("known copy", 2));
+    if is_known_copy && peers == "are late" {
+        second_event::during(world, &[machine], expect_no_part(drill, of_streams, LATE)).await;
+    }
+    expect_fence(drill, of_streams, peers).await;
+}
+
+/// Replaces the files of one group by older ones. Returns true if the directory reveals that it is a copy.
+fn put_back(
+    drill: &Drill<'_>,
+    machine: &Machine,
+    older: Files,
+    of_streams: bool,
+    is_known: bool,
+) -> bool {
+    let prefix = Machine::directory(of_streams.into());
     // A partition may have moved here since the copy, and the drill must not destroy its records.
     let partitions = format!("{DATA_DIR}/data/");
     let is_restored = |path: &str| path.starts_with(&prefix) && !path.starts_with(&partitions);
     let mut files = machine.disk().files();
     files.retain(|path, _| !is_restored(path));
-    files.extend(copy.into_iter().filter(|(path, _)| is_restored(path)));
-    let is_known_copy = mark_as_copy(&mut files, slot.one_in("known copy", 2));
+    files.extend(older.into_iter().filter(|(path, _)| is_restored(path)));
+    let is_known_copy = mark_as_copy(&mut files, is_known);
     machine.may_fail.set(true);
-    world.replace_files(machine, files);
-    if is_known_copy && peers == "are late" {
-        expect_no_part(drill, of_streams, LATE).await;
-    }
-    expect_fence(drill, of_streams, peers).await;
+    drill.world.replace_files(machine, files);
+    is_known_copy
 }
 
 /// Makes the `peers` file name another inode than its own, or removes it. Returns true if it now reveals the copy.
-fn mark_as_copy(files: &mut BTreeMap<String, Vec<u8>>, is_known: bool) -> bool {
+fn mark_as_copy(files: &mut Files, is_known: bool) -> bool {
     let path = format!("{DATA_DIR}/peers");
     let Some(file) = files.remove(&path).filter(|_| is_known) else { return false };
     let text = String::from_utf8_lossy(&file).replacen("inode=", "inode=1000", 1);

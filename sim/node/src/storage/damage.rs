@@ -55,6 +55,7 @@ impl Victim<'_> {
     /// The replica's directory. Other disk faults end, so that they do not strike the caller.
     pub(super) fn directory(&self) -> Result<MemDisk, Failure> {
         let disk = self.machine.disk();
+        self.machine.is_tampered.set(true);
         disk.set_fuse(None);
         world().setup.disks.limit_space(self.machine);
         disk.clear_failures();

@@ -1,7 +1,8 @@
 //! One member's state goes wrong while so many others are down that no state has a majority.
 //!
 //! Promises: no client gets a value or an acknowledgement from a member that knows of the dispute. A copy of the wrong
-//! state never outvotes the right one. The dispute ends when the absent members return, or else by the advised remedy.
+//! state never outvotes the right one, and never replaces it on a witness. The dispute ends when the absent members
+//! return, or else by the advised remedy. It does not return while every running member is right.
 
 use super::correlated::put;
 use super::damage::{FORGED_KEY, Failure, Victim};
@@ -9,12 +10,14 @@ use crate::check::ensure;
 use crate::check::finish::{self, is_ready};
 use crate::clients::operator::{Command, change, start_empty, voters};
 use crate::clients::request::Request;
+use crate::second_event;
 use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{SECOND, World, sleep};
 use holdfast_consensus::Micros;
 use holdfast_host::MembershipRequest;
 use holdfast_service::{Consistency, Context, Need, Service};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// So many large values pass the limit of a small log, so that the absent members need a snapshot.
@@ -39,11 +42,19 @@ pub(crate) async fn run(world: &Rc<World>, machine: &Machine, slot: Slot) -> Res
     let victim = Victim { machine, group: 0, slot: Slot { kind: "diverged-store", ..slot } };
     let dispute = Dispute { world, victim, witnesses, absent, begun: world.now() };
     dispute.begin().await?;
-    dispute.check_rejections().await?;
-    if slot.one_in("restarts", 2) {
-        dispute.restart_alone().await?;
+    let recovery = async {
+        dispute.check_rejections().await?;
+        if slot.one_in("restarts", 2) {
+            dispute.restart_alone().await?;
+        }
+        dispute.end().await
+    };
+    let all = Vec::from_iter(dispute.parties().chain(dispute.absent.iter().copied()));
+    tokio::select! {
+        biased;
+        result = second_event::during(world, &all, recovery) => result,
+        why = dispute.audit(&all) => Err(why.into()),
     }
-    dispute.end().await
 }
 
 /// True if the member runs, and has the forged key.
@@ -55,11 +66,6 @@ fn is_wrong(machine: &Machine) -> bool {
 fn knows_of_dispute(machine: &Machine) -> Result<(), String> {
     let dispute = machine.node().and_then(|node| node.dispute());
     dispute.map(drop).ok_or_else(|| format!("{} reports no dispute", machine.name))
-}
-
-fn keep_down(world: &World, machine: &Machine) {
-    machine.down_until.set(Micros::MAX);
-    world.kill(machine);
 }
 
 impl<'a> Dispute<'a> {
@@ -76,6 +82,40 @@ impl<'a> Dispute<'a> {
         machine.installed_at.get() > self.begun
     }
 
+    /// Returns a promise that a witness has broken.
+    async fn audit(&self, all: &[&Machine]) -> String {
+        let world = self.world;
+        // The processes that have served clients since the dispute.
+        let mut have_served = BTreeSet::new();
+        let mut wrong_at = world.now();
+        loop {
+            sleep(SECOND / 10).await;
+            if all.iter().any(|machine| is_wrong(machine)) {
+                wrong_at = world.now();
+                have_served.clear();
+            }
+            for witness in &self.witnesses {
+                if is_wrong(witness) {
+                    return format!(
+                        "{} has given up the right state for the wrong one",
+                        witness.name
+                    );
+                }
+                if is_ready(witness).is_ok() {
+                    have_served.insert(witness.process());
+                }
+                let has_returned =
+                    have_served.contains(&witness.process()) && knows_of_dispute(witness).is_ok();
+                if has_returned && world.now() > wrong_at + SECOND {
+                    return format!(
+                        "{} is in dispute again, although no state is wrong",
+                        witness.name
+                    );
+                }
+            }
+        }
+    }
+
     async fn begin(&self) -> Result<(), Failure> {
         let world = self.world;
         // The forged key replaces the first entry of the last term, which no delete may follow.
@@ -85,7 +125,7 @@ impl<'a> Dispute<'a> {
             Command::Lead(leader.name.clone()).repeat(world).await;
         }
         sleep(COMPARISON).await;
-        self.absent.iter().for_each(|machine| keep_down(world, machine));
+        self.absent.iter().for_each(|machine| world.keep_down(machine));
         for _ in 0..self.victim.slot.pick("missed", &[1, MISSED_WRITES, MISSED_WRITES]) {
             put(world, "missed").await;
         }
@@ -120,7 +160,7 @@ impl<'a> Dispute<'a> {
         let world = self.world;
         let machine = self.victim.machine;
         sleep(SECOND).await;
-        self.witnesses.iter().for_each(|witness| keep_down(world, witness));
+        self.witnesses.iter().for_each(|witness| world.keep_down(witness));
         world.kill(machine);
         self.until(|| knows_of_dispute(machine)).await?;
         self.witnesses.iter().for_each(|witness| witness.down_until.set(0));

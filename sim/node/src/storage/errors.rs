@@ -43,16 +43,36 @@ pub(crate) async fn disk_fault(world: &World, victim: &Machine, slot: &Slot, las
     victim.disk().clear_failures();
 }
 
+/// How the stores of a machine fail. No byte is damaged.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outage {
+    Reads,
+    ReadsAndWrites,
+    /// Reads succeed, and return zeros after the first block.
+    Zeros,
+}
+
 /// The stores of all members fail together for a while, as on a shared storage array. No byte is damaged, so the final
 /// checks demand every acknowledged write, without an operator.
 pub(super) async fn store_outage(world: &World, slot: &Slot, lasts: Micros) {
-    let failing = slot.pick::<&[Op]>("operations", &[&[Read], &[Read, Write, Sync]]);
-    let until = world.now() + lasts;
+    let reads = if world.setup.reads_zeros { Outage::Zeros } else { Outage::Reads };
+    let outage = slot.pick("operations", &[reads, Outage::ReadsAndWrites]);
     // A member that runs on its caches would not notice that reads fail.
-    let restarts = failing == [Read] || slot.one_in("strikes at startup", 3);
+    let restarts = outage == reads || slot.one_in("strikes at startup", 3);
     world.mark("store-outage");
-    for machine in &world.machines {
-        machine.store_outage.set((failing, until));
+    outage_on(world, world.machines.iter().collect(), outage, lasts, restarts).await;
+}
+
+pub(crate) async fn outage_on(
+    world: &World,
+    machines: Vec<&Machine>,
+    outage: Outage,
+    lasts: Micros,
+    restarts: bool,
+) {
+    let until = world.now() + lasts;
+    for machine in &machines {
+        machine.store_outage.set((outage, until));
         // A member verifies its store again every few seconds, and may then have to restart.
         machine.excused_until.update(|it| it.max(until + 8 * SECOND));
         if restarts {
@@ -60,20 +80,47 @@ pub(super) async fn store_outage(world: &World, slot: &Slot, lasts: Micros) {
         }
     }
     while world.now() < until {
-        world.machines.iter().for_each(|machine| renew_outage(world, machine));
+        machines.iter().for_each(|machine| renew_outage(world, machine));
         sleep((20 * MILLISECOND).min(until - world.now())).await;
     }
-    world.machines.iter().for_each(|machine| machine.disk().clear_failures());
+    machines.iter().for_each(|machine| machine.disk().clear_failures());
 }
 
 /// A planned failure strikes once, and ends with its process. So an outage keeps planning more.
 pub(crate) fn renew_outage(world: &World, machine: &Machine) {
-    let (failing, until) = machine.store_outage.get();
-    if world.now() < until {
-        let disk = machine.disk();
-        disk.clear_failures();
-        for op in failing {
-            (0..16).for_each(|_| disk.fail_next(*op, ".redb"));
-        }
+    let (outage, until) = machine.store_outage.get();
+    if world.now() >= until {
+        return;
     }
+    let disk = machine.disk();
+    disk.clear_failures();
+    let failing: &[Op] = match outage {
+        Outage::Reads => &[Read],
+        Outage::ReadsAndWrites => &[Read, Write, Sync],
+        Outage::Zeros => return disk.read_zeros(".redb", 4096),
+    };
+    for op in failing {
+        (0..16).for_each(|_| disk.fail_next(*op, ".redb"));
+    }
+}
+
+/// Restarts the node. During that start, one of its small files cannot be read, or reads as zeros.
+pub(crate) async fn start_with_an_unreadable_file(world: &World, machine: &Machine, slot: &Slot) {
+    machine.excused_until.update(|it| it.max(world.now() + 4 * SECOND));
+    world.kill(machine);
+    let disk = machine.disk();
+    // The checkers read the partitions from the same disk.
+    let is_small = |(path, bytes): &(String, Vec<u8>)| {
+        (1..2048).contains(&bytes.len()) && !path.contains("/data/") && !path.ends_with(".snap")
+    };
+    let files = Vec::from_iter(disk.files().into_iter().filter(is_small));
+    let Some((path, _)) = files.get(slot.draw("file") % files.len().max(1)) else { return };
+    tracing::info!("FAULT {} cannot read {path}", machine.name);
+    if slot.one_in("zeros", 2) {
+        disk.read_zeros(path, 0);
+    } else {
+        disk.fail_next(Read, path);
+    }
+    sleep(SECOND).await;
+    disk.clear_failures();
 }

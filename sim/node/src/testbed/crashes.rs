@@ -5,10 +5,11 @@
 //! then survive a power loss.
 
 use super::disk::locate;
+use super::failed_calls::fail_each_call;
 use super::state;
 use super::volumes::ROOT;
 use holdfast_consensus::traits::{LogReader, LogStore, StateMachine};
-use holdfast_log::mem_disk::{CrashPoint, KeepAll, LoseAll, Reach};
+use holdfast_log::mem_disk::{Call, CrashPoint, KeepAll, LoseAll, Reach};
 use holdfast_log::restore::install_snapshot;
 use holdfast_log::{Disk, DiskFile, MemDisk, Mode};
 use std::cell::{Cell, RefCell};
@@ -339,6 +340,30 @@ impl<'a> Search<'a> {
         let (result, after) = self.start_after(*undo);
         let is_left = command.is_recovery && result.is_err() && after != Start::Empty;
         assert!(is_left || after == *original, "{story}, then undone: {result:?}, {after:?}");
+    }
+
+    /// Fails each call of the command in turn, unless an earlier command has made the same one. The directory must then be
+    /// as good as one that a crash has left, and a command that reports success must have reached its result.
+    /// Returns the number of faults.
+    pub fn fail_calls(&self, from: &Image, command: &Command<'_>) -> usize {
+        let before = self.start_on(from);
+        let is_new = |call: &Call| {
+            let operation = format!("{:?} {}", call.method, call.path);
+            self.checked.borrow_mut().insert((operation, call.repeat))
+        };
+        fail_each_call(&self.dir, is_new, |attempt| {
+            from.mount(&self.dir);
+            attempt.begin();
+            let result = (command.run)();
+            attempt.end();
+            let story = format!("{}, then {} with {attempt}: {result:?}", from.story, command.name);
+            let left = Image::of(&self.dir, &story);
+            match result {
+                Ok(()) => assert_eq!(self.start_after(&|| Ok(())).1, command.result, "{story}"),
+                Err(_) if left.is_like(from) => self.images.update(|count| count + 1),
+                Err(_) => self.check(&left, &before, command),
+            }
+        })
     }
 
     /// Damages each small file of the directories that the command passes through. A start must serve a right state or

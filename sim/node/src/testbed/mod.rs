@@ -8,6 +8,7 @@ mod child;
 pub mod crashes;
 pub mod disk;
 mod environment;
+pub mod failed_calls;
 pub mod links;
 mod logs;
 mod volumes;

@@ -3,13 +3,13 @@
 use super::{ProcessId, SECOND};
 use crate::check::quorum::GROUPS;
 use crate::setup::Setup;
+use crate::storage::errors::Outage;
 use holdfast_consensus::Micros;
 use holdfast_consensus::rng::SplitMix64;
 use holdfast_env::process::Process;
 use holdfast_fsm::records::Owner;
 use holdfast_log::MemDisk;
 use holdfast_log::home::group_dir;
-use holdfast_log::mem_disk::Op;
 use holdfast_node::broker::Copies;
 use holdfast_node::node::Node;
 use std::cell::{Cell, RefCell};
@@ -59,8 +59,10 @@ pub(crate) struct Machine {
     pub(crate) is_scarred: Cell<bool>,
     /// When a snapshot last replaced one of its stores.
     pub(crate) installed_at: Cell<Micros>,
-    /// These operations fail on its stores, until this time.
-    pub(crate) store_outage: Cell<(&'static [Op], Micros)>,
+    /// A drill has changed its files.
+    pub(crate) is_tampered: Cell<bool>,
+    /// Its stores fail in this way, until this time.
+    pub(crate) store_outage: Cell<(Outage, Micros)>,
     /// Its disk has a fault, or had one recently, until this time.
     pub(crate) excused_until: Cell<Micros>,
     /// Rises whenever its files are replaced.
@@ -123,7 +125,8 @@ impl Machine {
             last_error: RefCell::default(),
             is_scarred: Cell::new(false),
             installed_at: Cell::new(0),
-            store_outage: Cell::new((&[], 0)),
+            is_tampered: Cell::new(false),
+            store_outage: Cell::new((Outage::Reads, 0)),
             excused_until: Cell::new(0),
             generation: Cell::new(0),
             last_read: Cell::new(0),

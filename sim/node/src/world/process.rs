@@ -168,6 +168,12 @@ impl World {
         self.end_process(machine, machine.disk().kill());
     }
 
+    /// Kills the process, and starts none until `down_until` is reset.
+    pub(crate) fn keep_down(&self, machine: &Machine) {
+        machine.down_until.set(holdfast_consensus::Micros::MAX);
+        self.kill(machine);
+    }
+
     /// The machine loses power, and with it some of what was not synced. Its peers hear nothing.
     pub(crate) fn cut_power(&self, machine: &Machine) {
         tracing::info!("FAULT {} loses power", machine.name);
@@ -194,6 +200,7 @@ impl World {
         machine.last_read.set(0);
         machine.last_error.take();
         machine.is_scarred.set(false);
+        machine.is_tampered.set(false);
     }
 
     /// Kills the process, and removes its replica of the streams.
