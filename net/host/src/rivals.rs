@@ -8,7 +8,8 @@ use holdfast_consensus::fault::StopReason;
 use holdfast_consensus::handshake::Hello;
 pub use holdfast_consensus::rivals::Source;
 use holdfast_consensus::rivals::{is_restored, is_sole_voter};
-use holdfast_log::layout::{RESTORED, SOURCE};
+use holdfast_log::disk::tree::exists;
+use holdfast_log::layout::{IMPORT, RESTORED, SOURCE};
 use holdfast_log::{Disk, DiskFile, RealDisk, disk::atomic_file};
 use std::io;
 use std::time::Duration;
@@ -32,23 +33,31 @@ pub(crate) fn parse_source(name: &str, text: &[u8]) -> io::Result<Source> {
     })
 }
 
+/// The cluster that this directory was restored from, if any.
+fn read_source(disk: &RealDisk) -> io::Result<Option<Source>> {
+    let name = if exists(disk, RESTORED)? { RESTORED } else { SOURCE };
+    atomic_file::read(disk, name, BYTES_MAX)?.map(|text| parse_source(name, &text)).transpose()
+}
+
+/// Rejects a corrupt record of the source before the start has written anything. An unfinished import may have left half
+/// a record, and has its own rejection.
+pub(crate) fn check_source(disk: &RealDisk) -> io::Result<()> {
+    if exists(disk, IMPORT)? { Ok(()) } else { read_source(disk).map(drop) }
+}
+
 impl HostCore {
     /// Meets the listed nodes before the replica starts. Fails at the first start after a restore if
     /// one of them was restored too. Both listen before they dial, so at least one finds the other.
     pub(crate) async fn look_for_rivals(&self, disk: &RealDisk) -> Result<(), HostError> {
         let failed =
             |error: io::Error| HostError::Disk { dir: disk.root().display().to_string(), error };
-        let read = |name| atomic_file::read(disk, name, BYTES_MAX).map_err(failed);
-        let marker = read(RESTORED)?;
+        let is_first_start = exists(disk, RESTORED).map_err(failed)?;
         let me = self.peers.me();
-        let name = if marker.is_some() { RESTORED } else { SOURCE };
-        let source =
-            read(name)?.map(|text| parse_source(name, &text)).transpose().map_err(failed)?;
-        self.peers.rivals().source = source;
-        if marker.is_some() || is_restored(&me) || is_sole_voter(&me) {
+        self.peers.rivals().source = read_source(disk).map_err(failed)?;
+        if is_first_start || is_restored(&me) || is_sole_voter(&me) {
             self.peers.probe().await;
         }
-        if marker.is_none() {
+        if !is_first_start {
             return Ok(());
         }
         if let Some(peer) = self.peers.rivals().other_restore(clock::now()) {
