@@ -133,13 +133,16 @@ impl<A: Replicated> Recovery for Steps<'_, A> {
     type Error = HostError;
 
     fn save(&mut self, disk: &RealDisk) -> Result<Source, Self::Error> {
-        let ((state, source), failed) = (last_state::<A>(disk, self.options)?, failed(disk));
-        let write = |file: &_| export::write(&state.view(), file, &BackupCall::default());
-        export::replace(disk, IMAGE, &format!("{IMAGE}.new"), write).map_err(&failed)?;
+        let failed = failed(disk);
         // If the member has not run since an earlier recovery, its old peers still have the epoch before that one.
+        // The record is read first, so that a corrupt one rejects the recovery before any write.
         let earlier = atomic_file::read(disk, RESTORED, RECORD_MAX).map_err(&failed)?;
         let earlier = earlier.map(|text| crate::rivals::parse_source(RESTORED, &text));
-        Ok(earlier.transpose().map_err(failed)?.unwrap_or(source))
+        let earlier = earlier.transpose().map_err(&failed)?;
+        let (state, source) = last_state::<A>(disk, self.options)?;
+        let write = |file: &_| export::write(&state.view(), file, &BackupCall::default());
+        export::replace(disk, IMAGE, &format!("{IMAGE}.new"), write).map_err(&failed)?;
+        Ok(earlier.unwrap_or(source))
     }
 
     fn open(disk: &RealDisk, _: &Source) -> Result<Option<Backup>, Self::Error> {
