@@ -140,6 +140,8 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         }
         // It has no recovery, and a restart would begin the trash's day again.
         "day-passed" => drill.cause().await,
+        // It waits for a cluster without faults before each wipe, and an outage can outlast that wait.
+        "replaced-by-a-rule" => drill.cause().await,
         _ => drill.disturbed(drill.cause()).await,
     }
     finish::run(world).await;
