@@ -1,7 +1,7 @@
 //! Decides which of two clusters with the same names may serve. A second one arises from a restore,
 //! from a recovery, from a reverted disk, or when a founder loses its directory and bootstraps again.
 //!
-//! The cluster that is serving goes on, and the one that starts yields. A member that yields takes no part in its cluster.
+//! The serving cluster continues, and the starting one yields. A member that yields does not participate in its cluster.
 //!
 //! Invariants:
 //! - A restored member does not start to serve while it sees a quorum of the cluster that it came from. Once it has served,

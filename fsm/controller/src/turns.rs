@@ -21,7 +21,7 @@ const SILENCE: Micros = 10_000_000;
 /// The leader goes last, because the others cannot catch up while its store is closed. It gives them this long to draw.
 const LEADER_WAITS: Micros = 3_000_000;
 
-/// A member that is stuck must not hold the others up for good. It gives up its ticket this long after it has got the turn.
+/// A stuck member must not block the others forever. It releases its ticket this long after its turn begins.
 const TURN_MAX: Micros = 600_000_000;
 
 /// A peer's last message.

@@ -1,4 +1,4 @@
-//! Injects further events while a drill's recovery is under way. They strike one after the other.
+//! Injects additional faults during a drill's recovery, one at a time.
 
 use crate::check::finish::{WITHIN, is_ready};
 use crate::clients::operator::Command;

@@ -25,7 +25,7 @@ pub(super) async fn check(
 ) -> Result<Option<String>, GroupError> {
     let group = local.group;
     let members = recovered.memberships.last().map(|(_, it)| it.clone()).unwrap_or_default();
-    // A member without a configuration cannot know whom to wait for.
+    // A member without a configuration does not know which voters it must wait for.
     let is_copy = host.copied_groups.contains(group) && !members.voters.is_empty();
     if recovered.fenced.is_some() {
         host.copied_groups.set_floor(group, None);
