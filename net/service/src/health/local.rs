@@ -48,6 +48,10 @@ impl Service {
         if !published.replica.as_ref().is_some_and(|it| has_vote(&it.membership, it.member)) {
             return Err("this node is not a voter yet".to_owned());
         }
+        // A store that waits for its snapshot knows of no other group.
+        if !published.caught_up {
+            return Err("this node has not caught up yet".to_owned());
+        }
         let streams = env::timeout(READ_TIMEOUT, bootstrapped_streams(node)).await;
         let streams = streams.map_err(|e| format!("cannot read the store: {e}"))??;
         let statuses = node.groups().statuses();
