@@ -222,17 +222,47 @@ fn a_store_that_stays_unreadable_is_rebuilt_from_the_log() {
 }
 
 #[test]
-fn a_corrupt_store_is_not_given_up_for_a_corrupt_log() {
+fn a_start_outlasts_a_disk_that_returns_zeros_for_every_store() {
     let disk = formed();
-    let (mut started, entries) = young_member(&disk);
-    disk.zero(STORE_FILE, 0..4096).unwrap();
-    let log = newest(&disk, |path| path.starts_with("log/0"));
-    let at = disk.files()[&log].windows(2).rposition(|window| window == b"k7").unwrap();
-    disk.flip_bit(&log, at as u64, 0).unwrap();
-    assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
-    let replayed = started.store.apply(&entries, &mut Vec::new());
-    assert_matches!(replayed, Err(StoreFault::Log(_)));
-    assert_eq!(stale_stores(&disk), 0);
+    let (started, entries) = young_member(&disk);
+    let expected = started.store.applied().digest;
+    drop(started);
+    let disk = disk.kill();
+    disk.read_zeros(".redb", 4096);
+    let mut started = try_start(&disk).unwrap();
+    for _ in 0..12 {
+        // A new file fails its verification too.
+        if started.store.reopen().is_ok() {
+            started.store.apply(&entries, &mut Vec::new()).expect_err("no file reads correctly");
+        }
+    }
+    disk.clear_failures();
+    started.store.reopen().unwrap();
+    assert_eq!(started.store.apply(&entries, &mut Vec::new()).unwrap().digest, expected);
+    assert_eq!(stale_stores(&disk), 1);
+}
+
+#[test]
+fn neither_a_corrupt_store_nor_an_unreadable_one_is_given_up_for_a_corrupt_log() {
+    let corrupt_store: fn(&MemDisk) = |disk| disk.zero(STORE_FILE, 0..4096).unwrap();
+    let unreadable_store: fn(&MemDisk) =
+        |disk| (0..2).for_each(|_| disk.fail_next(Op::Read, STORE_FILE));
+    for store_fault in [corrupt_store, unreadable_store] {
+        let disk = formed();
+        let (mut started, entries) = young_member(&disk);
+        let log = newest(&disk, |path| path.starts_with("log/0"));
+        let at = disk.files()[&log].windows(2).rposition(|window| window == b"k7").unwrap();
+        disk.flip_bit(&log, at as u64, 0).unwrap();
+        // The later attempts would give an unreadable store up.
+        let faults = (0..20).map(|_| {
+            store_fault(&disk);
+            assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
+            disk.clear_failures();
+            started.store.apply(&entries, &mut Vec::new()).expect_err("it has no successor")
+        });
+        assert_matches!(Vec::from_iter(faults).last(), Some(StoreFault::Log(_)));
+        assert_eq!(stale_stores(&disk), 0);
+    }
 }
 
 #[test]
@@ -270,6 +300,22 @@ fn a_store_that_has_diverged_is_never_used_again() {
     for _ in 0..3 {
         assert_eq!(started.store.reopen().unwrap().last.index, Index(0));
     }
+}
+
+#[test]
+fn the_snapshots_of_a_diverged_store_go_once_the_log_can_replace_them() {
+    let disk = formed();
+    let (mut started, _) = young_member(&disk);
+    let (meta, chunks) = snapshot(&mut started.store);
+    let mut file = started.log.snapshots().create(&meta).unwrap();
+    chunks.iter().for_each(|chunk| file.put_chunk(file.offset(), chunk).unwrap());
+    started.log.snapshots().publish(file).unwrap();
+    drop(started);
+    let disk = disk.kill();
+    contradicted(&disk, "the others differ").unwrap();
+    assert_matches!(try_start(&disk).unwrap().plan, Plan::SetAside { .. });
+    let restarted = try_start(&disk.crash(&mut LoseAll)).unwrap();
+    assert_eq!(restarted.log.recovered().snapshot, None);
 }
 
 #[test]

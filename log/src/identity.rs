@@ -102,8 +102,8 @@ impl Identity {
                 group,
                 &format!(
                     "the file `{IDENTITY}` of the data directory cannot be used: {why}; nothing \
-                 was changed. If the file is corrupt, put it back from a copy of this same \
-                 directory"
+                 was changed. Check the disk, and try again. If the file is corrupt, put it back \
+                 from a copy of this same directory"
                 ),
             ))
         };

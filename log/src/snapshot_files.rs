@@ -158,12 +158,29 @@ impl<D: Disk> SnapshotFiles<D> {
         Ok(published)
     }
 
+    /// Stops using the published snapshots, because their state may be wrong. In case no other can arrive, their files stay
+    /// until one is published or needs their space.
+    #[doc(hidden)]
+    pub fn disregard(&self) {
+        let published = std::mem::take(&mut *self.published());
+        self.space().disregarded.extend(published.iter().map(published_path));
+    }
+
+    /// Durably removes the snapshots that are [not used](Self::disregard).
+    #[doc(hidden)]
+    pub fn remove_disregarded(&self) -> io::Result<()> {
+        let paths = std::mem::take(&mut self.space().disregarded);
+        paths.iter().try_for_each(|path| tree::remove_file(&self.disk, path))?;
+        self.disk.sync_dir(DIR)
+    }
+
     /// The names of the snapshots that were skipped as corrupt when the log was opened. Call it before writing one.
     #[doc(hidden)]
     pub fn skipped(&self) -> io::Result<Vec<String>> {
         let newest = self.published().last().map(|meta| meta.last.index.0);
         let mut names = list_or_create(&self.disk)?;
         names.retain(|name| name.ends_with(".snap") && index_in(name) > newest);
+        names.retain(|name| !self.space().disregarded.contains(&format!("{DIR}/{name}")));
         Ok(names)
     }
 
@@ -270,11 +287,16 @@ impl<D: Disk> SnapshotStore for SnapshotFiles<D> {
         // Never resume a file that failed. After a failed sync, its bytes may be readable but not
         // durable.
         let meta = self.finish(&writer).inspect_err(|_| writer.discard())?;
-        let _space = self.space();
-        (self.disk.rename(&writer.path, &published_path(&meta)))
+        let mut space = self.space();
+        let path = published_path(&meta);
+        // A disregarded snapshot may be newer, and the next start would then prefer it.
+        let mut obsolete = space.disregarded.iter().filter(|it| **it != path);
+        (self.disk.rename(&writer.path, &path))
+            .and_then(|()| obsolete.try_for_each(|it| tree::remove_file(&self.disk, it)))
             .and_then(|()| self.disk.sync_dir(DIR))
             .map_err(|e| write_fault(&writer.path, &e))
             .inspect_err(|_| writer.discard())?;
+        space.disregarded.clear();
         let mut published = self.published();
         published.retain(|m| m.last != meta.last);
         published.push(meta.clone());

@@ -1,8 +1,10 @@
 //! Two members that hold different states, while the third is down or lost.
 
 use crate::common::streams::group;
-use crate::common::{Testbed, binary, disk, eventually, http, sleep, stderr, wait_not_ready};
-use crate::disputed_pair::disputed;
+use crate::common::{
+    Cluster, Testbed, binary, disk, eventually, http, listens, sleep, stderr, wait_not_ready,
+};
+use crate::disputed_pair::{disputed, give_wrong_store};
 use std::time::Duration;
 
 #[test]
@@ -47,4 +49,42 @@ fn a_verdict_ends_the_dispute_of_the_member_that_it_contradicts() {
     let why = wait_not_ready(trio.port, &[]);
     assert!(!why.contains("different states"), "{why}");
     assert!(!disk::exists(trio.data(0).join("store/disputed")));
+}
+
+#[test]
+fn a_contradicted_member_does_not_rebuild_from_a_snapshot_of_its_wrong_state() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let flags = |entries| {
+        ["--segment-bytes", "65536", "--kept-entries", "1", "--snapshot-entries", entries]
+    };
+    let mut trio = Cluster::of_three(dir.path(), &flags("20"));
+    for _ in 0..44 {
+        assert_eq!(http(trio.port, "PUT", "/v1/kv/bulk", &[b'x'; 16_000]).0, 200);
+    }
+    sleep(Duration::from_secs(10));
+    give_wrong_store(&mut trio, dir.path(), &flags("1000"));
+    let snapshots = |trio: &Cluster| disk::list(trio.data(0).join("snap")).expect("it exists");
+    let before = snapshots(&trio);
+    trio.start(0, binary(), &flags("1"));
+    sleep(Duration::from_secs(10));
+    assert_ne!(snapshots(&trio), before, "n1 has no snapshot of the wrong state");
+    (1..3).for_each(|node| _ = trio.start(node, binary(), &flags("1000")));
+    eventually("n1 stops", || trio.node(0).has_ended().then_some(()));
+
+    let port = trio.port;
+    let read = || http(port, "GET", "/v1/kv/account?level=local", b"");
+    // The second start finds whatever the first one has left of that snapshot.
+    for _ in 0..2 {
+        let process = trio.start(0, binary(), &flags("1000"));
+        let found = eventually("a read", || {
+            assert!(!process.has_ended(), "{}", process.text());
+            listens(port).then(read).filter(|(status, _)| *status != 503)
+        });
+        assert_eq!(found, (200, "right".to_owned()));
+        sleep(Duration::from_secs(10));
+        assert!(!process.has_ended(), "{}", process.text());
+        trio.stop(0);
+        disk::remove_dir_all(trio.data(0).join("store")).expect("it exists");
+    }
 }

@@ -146,8 +146,11 @@ impl<D: Disk> Metastore<D> {
     /// Sets a doubtful file aside. The caller has verified its successor.
     pub(super) fn give_up_file(&mut self) -> Result<(), StoreFault> {
         let Some(doubt) = &self.doubt else { return Ok(()) };
-        // The file is gone if an earlier attempt has failed after renaming it.
-        if store_exists(&self.disk)? {
+        if self.is_rebuilt {
+            // The file that is worth an inspection has been set aside already, and each attempt would add another.
+            remove(&self.disk, STORE_FILE)?;
+        } else if store_exists(&self.disk)? {
+            // The file is gone if an earlier attempt has failed after renaming it.
             set_aside(&self.disk)?;
         }
         // Corruption was reported when it was found.

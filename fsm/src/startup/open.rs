@@ -3,7 +3,9 @@
 use super::decision::{Decide, Plan, Refused, StoreFacts, decide_online};
 use crate::metastore::{Metastore, read_standing};
 use crate::storage::STALE_PREFIX;
+use crate::storage::corruption_marker::read_marker;
 use crate::store::{OpenError, STORE_DIR, STORE_FILE, StoreOptions, disk_fault};
+use holdfast_consensus::Recovered;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::fault::{HasRemedy, Remedy};
 use holdfast_consensus::traits::LogStore;
@@ -75,6 +77,9 @@ pub(super) fn open_store<D: Disk>(
     if !home.is_formed() {
         return Err(StartError::NotFormed);
     }
+    if read_marker(&disk).map_err(OpenError::from)?.is_some_and(|marker| marker.is_final) {
+        distrust_snapshots(home.log(), facts, decide).map_err(OpenError::from)?;
+    }
     let plan = decide(&home.log().recovered(), facts);
     match &plan {
         Plan::Refuse(why) => return Err(why.clone().into()),
@@ -104,6 +109,15 @@ pub(super) fn open_store<D: Disk>(
             let facts = StoreFacts::Unreadable(why.to_string());
             return open_store(home, disk, options, &facts, decide);
         }
+        // The disk does not return the store that was just created. Each further start would set another one aside.
+        Err(why @ (OpenError::Untrusted(_) | OpenError::Unreadable(_)))
+            if matches!(plan, Plan::SetAside { .. }) =>
+        {
+            match decide(&home.log().recovered(), &StoreFacts::Unreadable(why.to_string())) {
+                Plan::Keep { fault } => Metastore::open_stand_in(disk, options, fault)?,
+                _ => return Err(why.into()),
+            }
+        }
         opened => opened?,
     };
     let (lock, identity, mut log) = home.into_parts();
@@ -114,6 +128,27 @@ pub(super) fn open_store<D: Disk>(
     let header = store.header();
     log.recall(header.membership_index, &header.membership);
     Ok(Started { lock, identity, log, store, plan })
+}
+
+/// The snapshots of a member that a majority has contradicted may have its wrong state. They are used only if nothing else
+/// can rebuild the store, as in the recovery of its cluster.
+fn distrust_snapshots<D: Disk>(
+    log: &Log<D>,
+    facts: &StoreFacts,
+    decide: Decide,
+) -> Result<(), StoreFault> {
+    let without_snapshot = Recovered { snapshot: None, ..log.recovered() };
+    let snapshots = log.snapshots();
+    match decide(&without_snapshot, facts) {
+        Plan::Keep { .. } => snapshots.disregard(),
+        // The log is a verified successor. The marker ends with this start, so the files must not outlast it.
+        Plan::SetAside { .. } if without_snapshot.corrupt.is_empty() => {
+            snapshots.disregard();
+            snapshots.remove_disregarded().map_err(|e| disk_fault("remove the snapshots", &e))?;
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Inspects the store without writing.

@@ -3,9 +3,12 @@
 use crate::common::mvcc_space::Store;
 use crate::common::replica::Replica;
 use crate::common::snapshot;
-use holdfast_consensus::traits::{SnapshotSource, StateMachine};
+use holdfast_consensus::Index;
+use holdfast_consensus::traits::{Applied, SnapshotSource, StateMachine};
 use holdfast_fsm::Export;
+use holdfast_fsm::store::STORE_FILE;
 use holdfast_log::MemDisk;
+use holdfast_log::mem_disk::Op;
 
 #[test]
 fn slow_export_releases_its_pages() {
@@ -65,10 +68,9 @@ fn file_above_its_share_shrinks_during_writes() {
     assert!(has_shrunk, "the state cannot grow to its quota: {:?}", replica.usage());
 }
 
-#[test]
-fn oversized_file_is_compacted_in_place_on_a_full_disk() {
-    let disk = MemDisk::new();
-    let mut replica = Replica::on(&disk, 4 << 20);
+/// A store that has closed for a compaction in place, and what it had applied.
+fn closed_on_a_full_disk(disk: &MemDisk) -> (Replica, Applied) {
+    let mut replica = Replica::on(disk, 4 << 20);
     replica.rewrite();
     let pinned = replica.store.view().image().unwrap();
     (0..12).for_each(|_| replica.rewrite());
@@ -77,8 +79,32 @@ fn oversized_file_is_compacted_in_place_on_a_full_disk() {
     disk.set_budget(Some(disk.used()));
     replica.store.make_room();
     assert!(replica.store.low() && replica.store.begin_checkpoint().is_err());
+    (replica, applied)
+}
+
+#[test]
+fn oversized_file_is_compacted_in_place_on_a_full_disk() {
+    let disk = MemDisk::new();
+    let (mut replica, applied) = closed_on_a_full_disk(&disk);
     assert_eq!(replica.store.reopen().unwrap(), applied);
     replica.store.make_room();
     assert_eq!(replica.store.lacks(), None);
     assert!(disk.used() < 1 << 20, "{} bytes", disk.used());
+}
+
+/// After a failed sync, the kernel may hold pages that are not on the disk.
+#[test]
+fn a_file_is_not_trusted_after_any_failed_sync_of_its_compaction_in_place() {
+    for successes in 0.. {
+        let disk = MemDisk::new();
+        let (mut replica, _) = closed_on_a_full_disk(&disk);
+        let failed = disk.counts().failed;
+        disk.set_budget(None);
+        disk.fail_after(Op::Sync, STORE_FILE, successes);
+        let reopened = replica.store.reopen().or_else(|_| replica.store.reopen()).unwrap();
+        if disk.counts().failed == failed {
+            return assert!(successes > 1, "only {successes} syncs have failed");
+        }
+        assert_eq!(reopened.last.index, Index(0), "after {successes} syncs");
+    }
 }

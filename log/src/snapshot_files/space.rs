@@ -12,6 +12,7 @@ use crate::disk::{Disk, DiskFile, Mode, grow_within, is_full, shrink_to};
 use holdfast_consensus::Index;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::traits::{LogReader, SnapshotStore};
+use holdfast_disk::tree;
 use std::io;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 
@@ -28,6 +29,8 @@ pub(super) struct Space {
     reserved: Option<(u64, u64)>,
     /// The size of the state, which stands in for that of the newest snapshot while there is none.
     state_bytes: u64,
+    /// The paths of the snapshots that are [not used](SnapshotFiles::disregard).
+    pub(super) disregarded: Vec<String>,
 }
 
 impl Space {
@@ -96,7 +99,12 @@ impl<D: Disk> SnapshotFiles<D> {
             return Ok(None);
         }
         if announced > 0 {
-            return self.release_idle(space).map(|()| None);
+            self.release_idle(space)?;
+            // Their replacement is on its way, and needs space for itself and for the store that it fills.
+            if self.disk.available().is_some_and(|free| free / 2 < announced) {
+                space.disregarded.iter().try_for_each(|it| tree::remove_file(&self.disk, it))?;
+            }
+            return Ok(None);
         }
         let mut others = self.files(space)?.0;
         let idle = self.take_largest(&mut others)?;

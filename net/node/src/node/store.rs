@@ -139,8 +139,8 @@ pub fn plan_text(plan: &Plan) -> String {
 pub(crate) fn diverged(disk: &RealDisk, evidence: &str) -> StopReason {
     let then = match contradicted(disk, evidence) {
         Ok(()) => {
-            "Start the node again: it sets this store aside and rebuilds it from its snapshot and \
-             log, or from another member. If it then stops again at once, those are wrong too"
+            "Start the node again: it sets this store aside and rebuilds it from another member's \
+             snapshot, or from the log. If it then stops again at once, those are wrong too"
                 .to_owned()
         }
         Err(e) => format!(
