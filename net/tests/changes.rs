@@ -176,18 +176,26 @@ fn a_known_copy_waits_for_the_only_voter_that_knows_its_acknowledgements() {
 
 #[test]
 fn a_known_copy_elects_no_shorter_log_than_that_of_a_leader_that_has_crashed() {
-    let _testbed = Testbed::start();
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut trio = with_outdated_copy(dir.path(), Cluster::kill);
-    // It has forgotten the acknowledgement, and is the last to campaign.
-    trio.start(0, binary(), &["--election-min-ms", "10000"]);
-    wait_not_ready(trio.port + 1, &["votes only for a member whose log reaches"]);
-    sleep(Duration::from_secs(2));
-    trio.stop(1);
-    trio.start(1, binary(), &[]);
-    sleep(Duration::from_secs(20));
-    serves_the_write(&trio);
-    trio.all_ready();
+    // However the copy's process ends before it has caught up, the next one is as careful.
+    for end_copy in [Cluster::stop, Cluster::kill] {
+        let _testbed = Testbed::start();
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut trio = with_outdated_copy(dir.path(), Cluster::kill);
+        // It has forgotten the acknowledgement, and is the last to campaign.
+        let slowly = ["--election-min-ms", "10000"];
+        trio.start(0, binary(), &slowly);
+        wait_not_ready(trio.port + 1, &["votes only for a member whose log reaches"]);
+        trio.kill(0);
+        sleep(Duration::from_secs(2));
+        wait_not_ready(trio.port + 1, &["votes only for a member whose log reaches"]);
+        end_copy(&mut trio, 1);
+        trio.start(1, binary(), &[]);
+        wait_not_ready(trio.port + 1, &["is a copy, and waits for n1"]);
+        trio.start(0, binary(), &slowly);
+        sleep(Duration::from_secs(20));
+        serves_the_write(&trio);
+        trio.all_ready();
+    }
 }
 
 #[test]
@@ -212,6 +220,22 @@ fn a_copy_of_the_streams_elects_no_shorter_log_than_that_of_a_leader_that_has_cr
     sleep(Duration::from_secs(60));
     let events = said(&trio, "read orders");
     assert!(events.contains("acknowledged"), "{events}");
+}
+
+#[test]
+fn a_member_whose_peers_file_reads_as_zeros_waits_only_until_the_disk_works() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    assert_eq!(http(trio.port, "PUT", "/v1/kv/k", b"v").0, 200);
+    (0..2).for_each(|node| trio.stop(node));
+    let peers = trio.data(1).join("peers");
+    disk::read_zeros(&peers);
+    trio.start(1, binary(), &[]);
+    sleep(Duration::from_secs(30));
+    wait_not_ready(trio.port + 1, &["is a copy, and waits for n1 to"]);
+    disk::clear_failures(&peers);
+    serves_the_write(&trio);
 }
 
 #[test]

@@ -26,7 +26,7 @@ use crate::fault::{Problem, StopReason};
 use crate::marks::Mark;
 use crate::message::SendLane;
 use crate::traits::{Applied, LogStore, StateMachine};
-use crate::types::{Index, MemberId, Membership, Micros, Recovered};
+use crate::types::{Index, MemberId, Membership, Micros, Recovered, Term};
 use crate::verdict::{Standing, witnessed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -55,6 +55,8 @@ pub(super) struct DigestComparison {
     peers: BTreeMap<MemberId, VecDeque<(Index, PeerDigest)>>,
     /// The peers whose last report has announced a dispute.
     disputing: BTreeSet<MemberId>,
+    /// The last term whose leader this replica has known.
+    led_term: Term,
     /// When the next request is due.
     next_at: Option<Micros>,
     requested_at: Micros,
@@ -89,6 +91,7 @@ impl DigestComparison {
             agreed: VecDeque::new(),
             peers: BTreeMap::new(),
             disputing: BTreeSet::new(),
+            led_term: Term(0),
             next_at: Some(0),
             requested_at: 0,
             attempts: 0,
@@ -196,6 +199,16 @@ impl DigestComparison {
         digests.push_back((index, digest));
     }
 
+    /// A party announces its dispute again after each election. An earlier request may have found no connection, and
+    /// the followers must know if their leader rejects clients.
+    fn on_leader(&mut self, term: Term, now: Micros) {
+        let is_new = std::mem::replace(&mut self.led_term, term) < term;
+        if is_new && self.result.is_disputed() {
+            self.next_at = Some(now);
+            self.attempts = 0;
+        }
+    }
+
     /// Schedules the next request, with exponential backoff.
     fn schedule_retry(&mut self) {
         let again = self.attempts < MAX_ATTEMPTS || self.result.is_disputed();
@@ -225,10 +238,16 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
         self.core.leader().is_some_and(|it| disputing.contains(&it) || result.odd.contains(&it))
     }
 
+    /// Sets whether the state is evidence in a dispute that the host's own comparisons have found.
+    pub const fn set_holds_evidence(&mut self, is_evidence: bool) {
+        self.host_holds_evidence = is_evidence;
+    }
+
     /// True while no snapshot may replace this replica's state.
     pub(super) fn holds_evidence(&self) -> bool {
-        self.comparison.result.standing.is_evidence()
-            && !self.comparison.is_decided_by_others()
+        let by_digests = self.comparison.result.standing.is_evidence()
+            && !self.comparison.is_decided_by_others();
+        (by_digests || self.host_holds_evidence)
             && !self.core.membership().1.is_sole_voter(self.core.member())
     }
 
@@ -254,6 +273,9 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
 
     /// Sends a request to the other voters if one is due.
     pub(super) fn pump_comparison(&mut self) {
+        if self.core.leader().is_some() {
+            self.comparison.on_leader(self.core.hard().term, self.now);
+        }
         if self.compare_deadline().is_none_or(|at| at > self.now) {
             return;
         }

@@ -350,7 +350,8 @@ impl<L: LogStore, M: StateMachine> Replica<L, M> {
     /// Nothing is compacted while states are disputed, because a diverged replica may need the log
     /// to rebuild.
     pub(super) fn pump_compaction(&mut self) {
-        if self.is_disputed() {
+        // The host may have a dispute of its own, whose parties install no snapshot.
+        if self.is_disputed() || self.host_rejects_clients {
             return;
         }
         let covered = self.covered_index();

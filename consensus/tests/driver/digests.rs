@@ -2,6 +2,7 @@
 
 use super::rig::{A, C, Rig, Setup, poisoned};
 use crate::world::{MS, SECOND};
+use holdfast_consensus::Entries;
 use holdfast_consensus::comparison::{DigestReport, StateAt};
 use holdfast_consensus::event::Event;
 use holdfast_consensus::message::Message;
@@ -90,6 +91,25 @@ fn a_dispute_is_announced_stored_despite_a_failure_and_prevents_snapshots_until_
     report(&mut rig, C, 0);
     assert_eq!((rig.times("standing"), rig.times("pin")), (vec![0, 1000, 2000], vec![2000]));
     assert_eq!(rig.reports().standing.disputed_at, None);
+}
+
+#[test]
+fn a_dispute_is_announced_again_after_an_election() {
+    let mut rig = Rig::follower(|_| ());
+    rig.append(1);
+    report(&mut rig, A, 1);
+    rig.run(40 * SECOND);
+    rig.begin();
+    let heartbeat = Message::Append {
+        term: Term(2),
+        round: 1,
+        prev: rig.replica.core().last(),
+        commit: Index(2),
+        commit_own_term: false,
+        entries: Entries::empty(),
+    };
+    rig.deliver(C, heartbeat);
+    assert_eq!([A, C].map(|to| rig.times_sent(to, is_request)), [[0]; 2]);
 }
 
 fn report_of(rig: &mut Rig, from: MemberId, state: StateAt, disputed_at: Option<Index>) {

@@ -78,6 +78,8 @@ struct Findings {
     /// The latest one at which this member has had the agreed hash. It is lower after the member has abstained.
     confirmed_at: Index,
     standing: Standing,
+    /// Another member has applied a verdict that ends the dispute at this entry.
+    decided_elsewhere: Option<Index>,
     /// `None` after a failed write, which may or may not have taken effect.
     stored: Option<Standing>,
     /// True from a restart or a snapshot until a comparison has confirmed the state.
@@ -201,6 +203,18 @@ impl Examiner {
     #[must_use]
     pub fn disputed_at(&self) -> Option<Index> {
         self.findings().standing.disputed_at
+    }
+
+    /// True while no snapshot may replace this member's state.
+    #[must_use]
+    pub fn is_evidence(&self) -> bool {
+        let Findings { standing, decided_elsewhere, .. } = &*self.findings();
+        standing.is_evidence() && *decided_elsewhere < standing.disputed_at
+    }
+
+    /// Records that another member has applied the verdict on a dispute. Here, only a verdict in the log ends it.
+    pub fn on_decided_elsewhere(&self, disputed_at: Index) {
+        self.findings().decided_elsewhere = Some(disputed_at);
     }
 
     /// Ends a dispute from before the start, for a member whose comparisons are turned off.

@@ -31,7 +31,7 @@ impl App for Counter {
 /// The directories and addresses of the members n1 to n6. The first `founders` bootstrap.
 pub(crate) struct Cluster {
     pub(crate) root: tempfile::TempDir,
-    ports: [Port; 6],
+    pub(crate) ports: [Port; 6],
     founders: usize,
 }
 

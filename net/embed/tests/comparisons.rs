@@ -1,11 +1,14 @@
 //! A damaged database is found, and never outvotes a correct one.
 
 use crate::cluster::{Cluster, eventually, soon, stop_all};
-use crate::hooked::{Hooks, Member, sum};
-use holdfast::{Builder, ErrorKind, Remedy};
+use crate::hooked::{Hooked, Hooks, Member, sum};
+use holdfast::{Builder, ErrorKind, OnDisk, Remedy};
 use holdfast_env::sleep;
 use holdfast_sim_node::testbed::{Testbed, disk};
 use std::time::Duration;
+
+/// Every entry is synced alone, so that these fill several segments of the log.
+const ENTRIES_TO_OUTRUN: usize = 80;
 
 /// Only a restart or a snapshot leads to a comparison.
 fn rarely(builder: Builder) -> Builder {
@@ -131,5 +134,99 @@ fn a_copy_is_a_witness_once_it_is_confirmed() {
         soon(damaged.stopped()).await.expect_err("it has diverged");
         assert_eq!(eventually(async || sum(&hosts[1]).await).await, 7);
         stop_all(&hosts[..2]).await;
+    });
+}
+
+/// A few dozen entries make its members compact their logs.
+fn with_tiny_segments() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.ports.iter_mut().for_each(|port| port.segment_bytes = 64 << 10);
+    cluster
+}
+
+/// n1 has the sum 7, and n2 has 107. Both know of their dispute, and n3 is stopped.
+async fn disputing(cluster: &Cluster, hooks: &Hooks) -> Vec<Member> {
+    let mut hosts = three(cluster, hooks, rarely).await;
+    sleep(Duration::from_secs(10)).await;
+    stop_all(&hosts[1..]).await;
+    hooks.damage(100);
+    hosts[1] = hooks.start(cluster, 2, rarely).await;
+    is_disputed(&hosts[0]).await;
+    is_disputed(&hosts[1]).await;
+    hosts
+}
+
+/// Commits entries without a client, until a member that is down needs a snapshot.
+async fn outrun_absent_member(hosts: &[Member]) {
+    for turn in 0..ENTRIES_TO_OUTRUN {
+        let host = &hosts[turn % hosts.len()];
+        eventually(async || host.transfer(host.name()).await).await;
+    }
+    sleep(Duration::from_secs(10)).await;
+}
+
+#[test]
+fn a_party_that_has_fallen_behind_the_log_keeps_its_state() {
+    Testbed::run(async {
+        let cluster = with_tiny_segments();
+        let hooks = Hooks::default();
+        let mut hosts = disputing(&cluster, &hooks).await;
+        hosts[0].stop().await.expect("a graceful stop");
+        hooks.damage(200);
+        hosts[2] = hooks.start(&cluster, 3, rarely).await;
+        is_disputed(&hosts[2]).await;
+        // Only members that ignore the dispute compact their logs.
+        stop_all(&hosts[1..]).await;
+        for n in 2..=3 {
+            hosts[n - 1] = hooks.start(&cluster, n, never).await;
+        }
+        outrun_absent_member(&hosts[1..]).await;
+        hosts[0] = hooks.start(&cluster, 1, rarely).await;
+        sleep(Duration::from_secs(30)).await;
+        let applied = Vec::from_iter(hosts.iter().map(|host| host.status().applied_index));
+        assert!(applied[0] < applied[1], "n1 has caught up: {applied:?}");
+        stop_all(&hosts).await;
+
+        let builder = cluster.builder(1).store_settings(hooks.clone());
+        builder.recover::<OnDisk<Hooked<0>>>().await.expect("the directory is intact");
+        let recovered: Member = hooks.start(&cluster, 1, rarely).await;
+        assert_eq!(eventually(async || sum(&recovered).await).await, 7);
+        recovered.stop().await.expect("a graceful stop");
+    });
+}
+
+#[test]
+fn a_party_that_has_missed_the_verdict_installs_a_snapshot() {
+    Testbed::run(async {
+        let cluster = with_tiny_segments();
+        let hooks = Hooks::default();
+        let mut hosts = disputing(&cluster, &hooks).await;
+        hosts[1].stop().await.expect("a graceful stop");
+        hosts[2] = hooks.start(&cluster, 3, rarely).await;
+        assert_eq!(eventually(async || sum(&hosts[0]).await).await, 7);
+        outrun_absent_member(&[hosts[0].clone(), hosts[2].clone()]).await;
+        hosts[1] = hooks.start(&cluster, 2, rarely).await;
+        assert_eq!(eventually(async || sum(&hosts[1]).await).await, 7);
+        stop_all(&hosts).await;
+    });
+}
+
+#[test]
+fn the_log_is_kept_for_a_party_that_is_down() {
+    Testbed::run(async {
+        let cluster = with_tiny_segments();
+        let hooks = Hooks::default();
+        let mut hosts = disputing(&cluster, &hooks).await;
+        hosts[0].stop().await.expect("a graceful stop");
+        hooks.damage(200);
+        hosts[2] = hooks.start(&cluster, 3, rarely).await;
+        is_disputed(&hosts[2]).await;
+        outrun_absent_member(&hosts[1..]).await;
+        hosts[0] = hooks.start(&cluster, 1, rarely).await;
+        for name in ["n3", "n2"] {
+            eventually(async || hosts[0].remove(name).await).await;
+        }
+        assert_eq!(eventually(async || sum(&hosts[0]).await).await, 7);
+        stop_all(&hosts).await;
     });
 }

@@ -2,11 +2,12 @@
 
 use crate::cluster::{Cluster, eventually, soon, stop_all};
 use holdfast::store::Replicated;
-use holdfast::{App, Context, Host, OnDisk};
+use holdfast::{App, Context, ErrorKind, Host, OnDisk};
 use holdfast_env::{clock, sleep};
 use holdfast_sim::lab::Journaled;
 use holdfast_sim_node::testbed::Testbed;
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// How late an alarm may ring in a healthy cluster.
@@ -18,6 +19,8 @@ struct Alarm<const VERSION: u16 = 2> {
     at: Option<Duration>,
     /// The log time of each ring.
     rings: Vec<Duration>,
+    /// It differs between the members after [`Command::Diverge`].
+    noise: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,6 +29,8 @@ enum Command {
     Set(Option<Duration>),
     /// It does not check the time.
     Ring,
+    /// It is not deterministic.
+    Diverge,
 }
 
 impl<const VERSION: u16> App for Alarm<VERSION> {
@@ -39,6 +44,11 @@ impl<const VERSION: u16> App for Alarm<VERSION> {
             Command::Ring => {
                 self.rings.push(context.time());
                 None
+            }
+            Command::Diverge => {
+                static CALLS: AtomicU64 = AtomicU64::new(0);
+                self.noise = CALLS.fetch_add(1, Ordering::Relaxed);
+                self.at
             }
         };
         self.at
@@ -169,6 +179,28 @@ fn an_alarm_that_is_cancelled_at_its_time_rings_before_that_or_never() {
     });
 }
 
+#[test]
+fn a_dispute_delays_an_alarm_for_as_long_as_it_lasts() {
+    Testbed::run(async {
+        let cluster = Cluster::new(3);
+        let hosts = cluster.start_all::<Alarm>().await;
+        set(&hosts[0], Duration::from_secs(10)).await;
+        hosts[0].execute(&Command::Diverge).await.expect("a quorum");
+        sleep(Duration::from_secs(60)).await;
+        let renewal = hosts[0].execute(&Command::Set(None)).await;
+        assert_eq!(renewal.map_err(|error| error.kind()), Err(ErrorKind::Diverged));
+        for name in ["n3", "n2"] {
+            hosts[0].remove(name).await.expect("a quorum");
+        }
+        assert_eq!(eventually(async || hosts[0].read(Alarm::rings).await).await, []);
+        let resumed = clock::instant();
+        await_ring(&hosts[0]).await;
+        let waited = clock::since(resumed).as_secs_f64();
+        assert!((8.0..10.5).contains(&waited), "{waited}");
+        stop_all(&hosts).await;
+    });
+}
+
 /// Replaces one member at a time. `mixed` runs once n1 has the new build and leads.
 async fn upgrade<Old: Ringing, New: Ringing>(mixed: impl AsyncFn(&Host<New>)) {
     let cluster = Cluster::new(3);
@@ -242,6 +274,7 @@ fn a_faulty_deadline_fails_while_a_rollback_is_possible() {
     struct Silent {
         at: Option<Duration>,
         rings: Vec<Duration>,
+        noise: u64,
     }
 
     impl App for Silent {

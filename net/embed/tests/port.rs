@@ -10,19 +10,22 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// A new member fills two segments with zeros, so tests use small ones.
 const SEGMENT_BYTES: u64 = 2 << 20;
 
-pub(crate) struct Port(u16);
+pub(crate) struct Port {
+    number: u16,
+    pub(crate) segment_bytes: u64,
+}
 
 impl Port {
     pub(crate) fn reserve() -> Self {
-        Self(free_ports(1))
+        Self { number: free_ports(1), segment_bytes: SEGMENT_BYTES }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.0).into()
+        (Ipv4Addr::LOCALHOST, self.number).into()
     }
 
     pub(crate) async fn start<A: Replicated>(&self, builder: Builder) -> Result<Host<A>, Error> {
         let listener = eventually(async || Listener::bind(self.address()).await).await;
-        Ok(builder.start_on(self.address(), listener, SEGMENT_BYTES).await?.0)
+        Ok(builder.start_on(self.address(), listener, self.segment_bytes).await?.0)
     }
 }

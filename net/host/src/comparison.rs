@@ -76,6 +76,24 @@ pub(crate) async fn run<A: Protocol>(host: &HostCore, view: &View<A>, interval: 
     }
 }
 
+/// Runs until it is dropped. A party to a dispute installs no snapshot, so it cannot reach a verdict that the leader has
+/// compacted. It therefore asks the other members whether the dispute is over.
+pub(crate) async fn watch_dispute<A: Protocol>(host: &HostCore, view: &View<A>) {
+    loop {
+        host.primary.state.wait_for(|it| it.dispute.is_some()).await;
+        if let Some(disputed_at) = view.examiner().disputed_at() {
+            let members = host.membership().members().into_iter();
+            let asked = members.filter(|member| host.peers.accepts_newest_admin(*member));
+            let mut survey = Survey::new(host, asked, Question::Decided(disputed_at));
+            while survey.advance_with_majority().await {}
+            if survey.answers().values().any(|answer| *answer == Answer::Decided(true)) {
+                view.examiner().on_decided_elsewhere(disputed_at);
+            }
+        }
+        env::sleep(host.settings.election_timeout()).await;
+    }
+}
+
 impl<'a, A: Protocol> Comparer<'a, A> {
     /// Hashing reads the whole state, so it gets a second per megabyte.
     fn time_by_size(&self) -> Duration {

@@ -38,6 +38,11 @@ impl CopiedGroups {
         self.lock().keys().copied().filter(|group| *group > 0).collect()
     }
 
+    /// Keeps only these groups.
+    pub(crate) fn retain(&self, groups: &BTreeSet<u64>) {
+        self.lock().retain(|group, _| groups.contains(group));
+    }
+
     pub(crate) fn set_awaited(&self, group: u64, voters: Vec<String>) {
         self.lock().insert(group, Stage::Waiting(voters));
     }

@@ -29,6 +29,7 @@ pub(crate) fn maintain<A: Protocol>(
             () = upgrade::run(&host, &view, interval.is_some()) => {}
             () = deadlines::run(&host, &view), if has_deadlines => {}
             () = comparison::run(&host, &view, interval.unwrap_or_default()), if interval.is_some() => {}
+            () = comparison::watch_dispute(&host, &view), if interval.is_some() => {}
         }
     });
 }

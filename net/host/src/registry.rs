@@ -69,6 +69,11 @@ pub trait Registry: Send + Sync + 'static {
         None
     }
 
+    /// True while no snapshot may replace an application's disputed state. This must not block.
+    fn holds_evidence(&self) -> bool {
+        false
+    }
+
     /// Called when the replica has ended, before its jobs are awaited. This must not block.
     fn cancel_exports(&self) {}
 

@@ -8,10 +8,8 @@
 //!   term, timeout in ms (u32).
 //! - 1, a response: the id, and `Ok` (configuration index, whether it changed) or `Err`: incomplete
 //!   (text), rejected (text), too old (required entry type).
-//! - 2, a question: id (u64), and either an entry that the receiver should decode or the index of a
-//!   trial of the migrations.
-//! - 3, an answer: the id, and the result of decoding, the result of the trial, or that the index
-//!   is not applied yet.
+//! - 2, a question: id (u64), and a [`Question`]. `Decided` needs revision 2 in that field.
+//! - 3, an answer: the id, and an [`Answer`].
 //!
 //! Such a payload has at most 2 MiB.
 
@@ -114,6 +112,11 @@ mod tests {
                 Payload::Answer(9, Answer::Hash { hash: Some(Ok(7)), is_witness: true }),
                 "03000000 0900000000000000 03000000 01 00000000 0700000000000000 01",
             ),
+            (
+                Payload::Question(9, Question::Decided(Index(5))),
+                "02000000 0900000000000000 03000000 0500000000000000",
+            ),
+            (Payload::Answer(9, Answer::Decided(true)), "03000000 0900000000000000 04000000 01"),
         ] {
             let bytes = codec::encode("payload", &payload).expect("a small value");
             let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

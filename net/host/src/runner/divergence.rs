@@ -23,6 +23,8 @@ impl<M: StateMachine> Runner<M> {
 
     /// Stops the replica if a comparison has found its application's state wrong. Returns the application's dispute.
     fn heed_application(&mut self) -> Option<String> {
+        let application = self.link.host.registry().filter(|_| self.link.group == 0);
+        self.replica.set_holds_evidence(application.is_some_and(|it| it.holds_evidence()));
         match self.finding()? {
             Finding::Disputed(why) => Some(why),
             Finding::Diverged(evidence) => {

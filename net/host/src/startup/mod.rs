@@ -93,6 +93,7 @@ impl Startup {
         let disk = disk.watched(Arc::clone(&metrics) as Arc<dyn Watch>);
         let primary = Handle::new(sender, Arc::clone(&metrics), CALL_BYTES);
         let remembered = remembered::read(dir).map_err(disk_error)?;
+        remembered.report();
         crate::rivals::check_source(&disk).map_err(disk_error)?;
         let to_loop = primary.clone();
         let deliver = Arc::new(move |event| {

@@ -59,7 +59,7 @@ pub(super) struct Contents {
     /// Which build each member ran.
     pub(super) builds: Builds,
     /// See [`CopiedGroups`](crate::copies::CopiedGroups).
-    copied_groups: BTreeSet<u64>,
+    pub(super) copied_groups: BTreeSet<u64>,
     /// See [`Served::has_served`](holdfast_consensus::rivals::Served::has_served).
     has_served: bool,
 }
@@ -134,6 +134,7 @@ impl FileId {
 pub(super) struct PeersFile {
     /// The file is a copy, and so is the rest of the directory. A damaged file may be one.
     pub(super) is_copy: bool,
+    pub(super) is_damaged: bool,
     pub(super) contents: Contents,
 }
 
@@ -166,6 +167,25 @@ impl PeersFile {
         }
     }
 
+    /// Logs why the directory counts as a copy, if it does.
+    pub(super) fn report(&self) {
+        if self.is_damaged {
+            tracing::warn!("`{FILE}` is damaged, so this data directory counts as a copy");
+        } else if self.is_copy {
+            tracing::info!(
+                "this data directory is a copy; ignoring the peer addresses and versions stored in it"
+            );
+        }
+    }
+
+    /// Reads a damaged file again, because the disk may have returned wrong bytes only for a while. Returns it if it now
+    /// shows that the directory is the original.
+    pub(super) fn read_again(&self, dir: &Path) -> Option<Self> {
+        let file = self.is_damaged.then(|| read(dir))?;
+        let file = file.inspect_err(|why| tracing::debug!("{why}")).ok()?;
+        (!file.is_copy && file.contents.history.is_some()).then_some(file)
+    }
+
     /// Returns the contents if the file does not have to be rewritten.
     pub(super) fn written(&self) -> Option<Contents> {
         (!self.is_copy).then(|| self.contents.clone())
@@ -193,16 +213,6 @@ pub(super) fn read(dir: &Path) -> io::Result<PeersFile> {
 fn parse(file: FileId, text: &str) -> PeersFile {
     let is_damaged = !text.ends_with('\n') || text.contains(['\0', char::REPLACEMENT_CHARACTER]);
     let is_copy = is_damaged || !file.is_named_in(text);
-    if is_damaged {
-        tracing::warn!(
-            "`{FILE}` is damaged, so this data directory counts as a copy. If the disk has had a fault that has ended, \
-             restart the node"
-        );
-    } else if is_copy {
-        tracing::info!(
-            "this data directory is a copy; ignoring the peer addresses and versions stored in it"
-        );
-    }
     // The last line may have lost some digits.
     let text = text.rfind('\n').map_or("", |end| &text[..end]);
     let entry = |line: &str| {
@@ -222,7 +232,7 @@ fn parse(file: FileId, text: &str) -> PeersFile {
         copied_groups: text.lines().filter_map(copied_group).collect(),
         has_served: text.lines().any(|line| line == SERVED),
     };
-    PeersFile { is_copy, contents }
+    PeersFile { is_copy, is_damaged, contents }
 }
 
 /// `copied group 7`.
@@ -407,7 +417,7 @@ mod tests {
             write(dir.path(), &sample(port)).expect("written");
             assert_eq!(
                 read(dir.path()).expect("it is readable"),
-                PeersFile { is_copy: false, contents: sample(port) }
+                PeersFile { is_copy: false, is_damaged: false, contents: sample(port) }
             );
         }
         let copy = tempfile::tempdir().expect("a directory");
@@ -415,7 +425,7 @@ mod tests {
         let contents = Contents { addresses: Vec::new(), builds: Builds::new(), ..sample(2) };
         assert_eq!(
             read(copy.path()).expect("it is readable"),
-            PeersFile { is_copy: true, contents }
+            PeersFile { is_copy: true, is_damaged: false, contents }
         );
     }
 
@@ -446,7 +456,7 @@ mod tests {
         fs::write(&path, released.collect::<String>()).expect("written");
         assert_eq!(
             read(dir.path()).expect("it is readable"),
-            PeersFile { is_copy: false, contents: sample(1) }
+            PeersFile { is_copy: false, is_damaged: false, contents: sample(1) }
         );
     }
 
@@ -465,10 +475,14 @@ mod tests {
     #[test]
     fn records_apply_only_to_their_cluster_and_epoch() {
         for is_copy in [false, true] {
-            let found = PeersFile { is_copy, contents: sample(1) };
+            let found = PeersFile { is_copy, is_damaged: false, contents: sample(1) };
             assert!(found.belongs_to(&member(9, 0)));
             assert!(!found.belongs_to(&member(8, 0)) && !found.belongs_to(&member(9, 1)));
-            let unnamed = PeersFile { is_copy, contents: Contents { history: None, ..sample(1) } };
+            let unnamed = PeersFile {
+                is_copy,
+                is_damaged: false,
+                contents: Contents { history: None, ..sample(1) },
+            };
             assert_eq!(unnamed.belongs_to(&member(9, 0)), !is_copy, "as an earlier build wrote it");
         }
     }

@@ -56,6 +56,16 @@ impl Startup {
                 None => break,
                 Some(Wait::AtMost(remaining)) => Duration::from_micros(remaining),
                 Some(Wait::Voters(names)) => {
+                    if let Some(file) = self.remembered.read_again(&host.settings.data_dir) {
+                        tracing::info!(
+                            "`peers` is intact again, so this data directory is no copy"
+                        );
+                        file.restore_records(&host.peers);
+                        host.copied_groups.retain(&file.contents.copied_groups);
+                        host.peers.present_doubt(0, false);
+                        check.clear_copy();
+                        continue;
+                    }
                     let missed = reach::unreachable_hint(&host.peers.missed());
                     self.report(&log_limiter, waiting_reason(&names) + &missed, false);
                     // A peer that was a copy itself may have caught up since its last hello.

@@ -29,6 +29,17 @@ pub fn fail_next_sync(file: impl AsRef<Path>) {
     disk.fail_next(Op::Sync, &path);
 }
 
+/// Makes this file read as zeros, until [`clear_failures`] or the end of the next process.
+pub fn read_zeros(file: impl AsRef<Path>) {
+    let (disk, path) = locate(file);
+    disk.read_zeros(&path, 0);
+}
+
+/// Ends the planned faults of the volume that has this path.
+pub fn clear_failures(path: impl AsRef<Path>) {
+    locate(path).0.clear_failures();
+}
+
 /// True for a directory.
 pub fn is_dir(path: impl AsRef<Path>) -> bool {
     let (disk, path) = locate(path);
