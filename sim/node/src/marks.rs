@@ -36,6 +36,7 @@ pub const MARKS: &[&str] = &[
     "duplicated",
     "elected-after-waiting",
     "elected-at-once",
+    "embedded-deadline",
     "embedded-diverged",
     "embedded-faulty-method",
     "embedded-faulty-minority",

@@ -114,10 +114,15 @@ fn trigger(world: &World, aim: &'static str) {
 /// The operator is about to change the role of this machine. A fault may strike it first.
 pub(crate) async fn before_command(world: &World, machine: &Machine) {
     let waiting = world.triggers.borrow().0.len();
-    trigger_at(world, "command", machine);
+    aim_at_command(world, machine);
     if world.triggers.borrow().0.len() < waiting {
         sleep(machine.random() % world.setup.election()).await;
     }
+}
+
+/// A command or a login begins on this machine. A fault may strike it meanwhile.
+pub(crate) fn aim_at_command(world: &World, machine: &Machine) {
+    trigger_at(world, "command", machine);
 }
 
 fn trigger_at(world: &World, aim: &'static str, machine: &Machine) {

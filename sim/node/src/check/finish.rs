@@ -11,6 +11,7 @@ use crate::clients::request::{Request, inside, json, number};
 use crate::clients::watcher::Watch;
 use crate::clients::{mvcc, pipeline, streams};
 use crate::drills::keep_copy_in_use;
+use crate::second_event;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -29,15 +30,15 @@ pub(crate) const WITHIN: Micros = 30 * SECOND;
 /// How long an alarm may take after an owner has lost a record.
 const ALARM_WITHIN: Micros = 75 * SECOND;
 
-/// Fails the run unless `check` succeeds within a time.
+/// Fails the run unless `check` succeeds within a time. That time begins again after each second event.
 pub(crate) async fn eventually(
     world: &World,
     (property, within): (&'static str, Micros),
     mut check: impl AsyncFnMut() -> Result<(), String>,
 ) {
-    let deadline = world.now() + within;
+    let begun = world.now();
     while let Err(why) = check().await {
-        if world.now() > deadline {
+        if world.now() > second_event::deadline(world, begun, within) {
             world.fail(property, format!("after {} s without faults, {why}", within / SECOND));
         }
         sleep(100 * MILLISECOND).await;

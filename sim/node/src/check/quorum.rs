@@ -34,11 +34,16 @@ pub(crate) const fn service_time(world: &World) -> Micros {
         + 2 * setup.timing.heartbeat_ms * MILLISECOND
 }
 
-/// The time in which a leader writes a snapshot on demand. Each chunk is one job of its disk.
+/// The time in which a disk writes or reads a snapshot. Each chunk is one job.
 fn snapshot_time(world: &World, group: usize) -> Micros {
-    let writers = world.machines.iter().filter(|_| world.setup.may_omit_snapshots());
-    let state = writers.filter_map(|it| usage(it, group)).map(|it| it.state).max().unwrap_or(0);
-    state / world.setup.sizes.chunk_bytes as u64 * world.setup.disk_latency
+    let states = world.machines.iter().filter_map(|it| usage(it, group)).map(|it| it.state);
+    states.max().unwrap_or(0) / world.setup.sizes.chunk_bytes as u64 * world.setup.disk_latency
+}
+
+/// A replica that has begun to receive a snapshot gets the time to store it and to install it.
+pub(super) fn on_snapshot_offer(world: &World, machine: &Machine, group: usize) {
+    let time = 2 * snapshot_time(world, group);
+    world.truth.borrow_mut().groups[group].replicas[machine.number].catches_up.0 += time;
 }
 
 /// What a node has published about its replica in a group.
@@ -254,7 +259,8 @@ impl Truth {
             let published = Vec::from_iter(world.machines.iter().map(|it| published(it, group)));
             let committed = log.members();
             let due = recovered + service_time(world) + 2 * world.setup.election() + backoff;
-            let due = due + snapshot_time(world, group);
+            let writes_one = world.setup.may_omit_snapshots();
+            let due = due + if writes_one { snapshot_time(world, group) } else { 0 };
             let latest = self.sample_members(group, &published, &committed, due);
             self.sample_quorums(group, &latest, &committed);
             self.sample_contact(group, &latest, has_backlog);

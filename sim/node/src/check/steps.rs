@@ -70,6 +70,9 @@ pub(crate) fn on_event(world: &World, group: u64, event: &Event) {
                 group.committed = group.committed.max(through);
             }
         }
+        Event::TransferBegan { sending: false, .. } => {
+            super::quorum::on_snapshot_offer(world, machine, group);
+        }
         // The replica acts on this before it publishes the reason, and a compaction may follow at once.
         Event::Headroom { low: true } => {
             super::quorum::on_full(world, machine, group, true);

@@ -11,6 +11,7 @@ use crate::check::rights::{
     texts, token_record,
 };
 use crate::focus::Feature;
+use crate::nemesis;
 use crate::slots::Slot;
 use crate::world::machine::{SKEW_MAX, WALL_ORIGIN};
 use crate::world::{MILLISECOND, World};
@@ -77,6 +78,7 @@ async fn call(world: &Rc<World>, slot: Slot) {
     if Method::of(&slot) == Method::LogIn {
         // Its credentials are its arguments.
         request.caller = Caller::Owner;
+        nemesis::aim_at_command(world, &world.machines[request.machine]);
     } else if !slot.is_plain
         && slot.one_in("by password", 3)
         && has_password(world, &record, PASSWORDS[0])

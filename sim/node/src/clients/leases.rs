@@ -53,8 +53,7 @@ pub(crate) fn are_honoured(world: &World, log: &Log) -> Result<(), String> {
 }
 
 /// The longest time for which a broker's lease can still hold back a repair.
-pub(crate) fn longest(world: &World) -> Micros {
-    let log = &world.ledger.borrow().metadata;
+pub(crate) fn longest(log: &Log) -> Micros {
     let is_leased =
         |node: &str| log.value(format!("_holdfast/{LEASE}{node}").as_bytes(), log.end()).is_some();
     let records = log.records_in(RECORD, log.end());

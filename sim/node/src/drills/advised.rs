@@ -2,11 +2,13 @@
 
 use super::disaster::{move_old_states_away, placements, rejoin, relieve_full_disks, set_aside_on};
 use crate::check::copies::names;
-use crate::check::finish::{eventually, is_ready, members};
+use crate::check::finish::{is_ready, members};
+use crate::check::ledger::Log;
 use crate::check::quota;
 use crate::clients::operator::{Command, archive, start_empty};
 use crate::clients::request::Request;
 use crate::clients::{bulk, leases};
+use crate::second_event;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -15,13 +17,13 @@ use holdfast_host::MembershipRequest::{Join, Replace};
 use holdfast_service::next_step::{AlarmKind, NextStep};
 use holdfast_service::repair::Choices;
 use holdfast_service::{Context, Need, Service};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The time for a whole procedure, apart from the wait for a broker's lease.
 const WITHIN: Micros = 90 * SECOND;
-const PAUSE: Micros = 400 * MILLISECOND;
+const PAUSE: Micros = 500 * MILLISECOND;
 
 pub(super) struct Advised<'a> {
     world: &'a Rc<World>,
@@ -29,11 +31,22 @@ pub(super) struct Advised<'a> {
     survivors: Vec<usize>,
     /// The partitions of which a step has said that records may be lost.
     pub(super) announced: RefCell<BTreeSet<String>>,
+    /// The longest time for which a broker's lease may hold back a repair.
+    longest_lease: Micros,
+    /// The last command has said that it waits for a broker's lease.
+    awaits_lease: Cell<bool>,
 }
 
 impl<'a> Advised<'a> {
-    pub(super) fn new(world: &'a Rc<World>, survivors: Vec<usize>) -> Self {
-        Self { world, survivors, announced: RefCell::default() }
+    /// `metadata` is the history that the cluster continues.
+    pub(super) fn new(world: &'a Rc<World>, metadata: &Log, survivors: Vec<usize>) -> Self {
+        Self {
+            world,
+            survivors,
+            announced: RefCell::default(),
+            longest_lease: leases::longest(metadata),
+            awaits_lease: Cell::new(false),
+        }
     }
 
     /// Takes steps until none is left.
@@ -58,7 +71,18 @@ impl<'a> Advised<'a> {
             self.take(step.clone()).await;
             Err(format!("the next step is still: {step}"))
         };
-        eventually(world, ("placement", WITHIN + leases::longest(world)), take_step).await;
+        let begun = world.now();
+        let mut excused = 0;
+        loop {
+            let step_begun = world.now();
+            let Err(why) = take_step().await else { return };
+            if self.awaits_lease.take() {
+                excused = self.longest_lease.min(excused + world.now() - step_begun);
+            }
+            if world.now() > second_event::deadline(world, begun + excused, WITHIN) {
+                world.fail("placement", format!("after {} s, {why}", WITHIN / SECOND));
+            }
+        }
     }
 
     fn note_losses(&self, asked: &Machine, step: &NextStep) -> Result<(), String> {
@@ -181,6 +205,7 @@ impl<'a> Advised<'a> {
         command.intend(world);
         if let Err(why) = command.attempt(world, 1, command.shortest_timeout_ms()).await {
             tracing::info!("OPERATOR interrupts {command:?}: {}", why.message);
+            self.awaits_lease.set(why.message.contains("holds its lease"));
         }
     }
 
@@ -210,12 +235,13 @@ pub(crate) async fn keep_copy_in_use(world: &Rc<World>) -> Result<(), String> {
     if let Some(row) = placements(asked)?.into_iter().find(is_forced) {
         tracing::info!("OPERATOR keeps the copy of {}, after: {step}", row.owner.node);
         let choice = NextStep::Choose { partition: row.stamp.name, node: row.owner.node };
-        Advised::new(world, Vec::new()).take(choice).await;
+        let operator = Advised::new(world, &world.ledger.borrow().metadata, Vec::new());
+        operator.take(choice).await;
     }
     Ok(())
 }
 
-pub(super) async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, String> {
+pub(crate) async fn next_step(world: &Rc<World>, asked: &Machine) -> Result<NextStep, String> {
     let request = Request::by_owner(world, asked.number, Need::LastKnown);
     let step = request.send(async |service: &Service, cx: Context| service.next_step(&cx).await);
     step.await.map_err(|why| why.message)

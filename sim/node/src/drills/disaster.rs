@@ -15,6 +15,7 @@ use crate::clients::operator::voters;
 use crate::clients::request::{Request, json};
 use crate::clients::streams;
 use crate::clients::watcher::Watch;
+use crate::second_event;
 use crate::storage::errors::plan_failure;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
@@ -348,6 +349,7 @@ async fn continue_from(drill: &Drill<'_>, expected: &[Log; 2], old: Lost, image:
     let Drill { world, machine: first, .. } = *drill;
     first.bootstraps.set(false);
     first.is_enabled.set(true);
+    second_event::during(world, &[first], await_state(world, first, expected)).await;
     await_state(world, first, expected).await;
     // Otherwise a tombstone of the old history would permit deletions in the new one.
     if state_epoch(first) <= old.state_epoch {
@@ -415,8 +417,10 @@ async fn add_survivors(
     rejoin(second);
     sleep(SECOND).await;
     let may_return = !is_renamed && drill.slot.one_in("a third survives", 2);
-    let operator = Advised::new(world, Vec::from_iter(may_return.then_some(third.number)));
-    operator.follow_until(|_| is_ready(second).is_ok()).await;
+    let operator =
+        Advised::new(world, &expected[0], Vec::from_iter(may_return.then_some(third.number)));
+    let join = operator.follow_until(|_| is_ready(second).is_ok());
+    second_event::during(world, &[first, second], join).await;
     await_state(world, second, expected).await;
     if world.setup.disks.percent > 0 {
         move_old_states_away(first);
@@ -437,6 +441,7 @@ async fn add_survivors(
     };
     eventually(world, ("no-data-loss", WITHIN), are_served).await;
     world.check("no-data-loss", records::are_kept(world, &survivors, [first, second]));
+    second_event::during(world, &[first, second], operator.follow()).await;
     operator.follow().await;
     if third.is_enabled.get() {
         survivors.extend(old.copies[third.number].clone());

@@ -16,6 +16,7 @@ use crate::clients::request::Request;
 use crate::clients::watcher::Watch;
 use crate::clients::{calls::Family, cluster, permits, topics};
 use crate::nemesis::network_fault;
+use crate::second_event;
 use crate::slots::{Slot, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, sleep};
@@ -176,7 +177,8 @@ impl Drill<'_> {
         world.cut_power(machine);
         let survivors =
             Vec::from_iter(slot.one_in("keeps its partitions", 2).then_some(machine.number));
-        Advised::new(world, survivors).follow().await;
+        let operator = Advised::new(world, &world.ledger.borrow().metadata, survivors);
+        operator.follow().await;
     }
 
     /// While all voters drain, partitions get no owners. Generated calls can then afford as many as the limit allows.
@@ -276,7 +278,14 @@ impl Drill<'_> {
             finish::until_calm(world).await;
             let machine = &world.machines[pick(&voters(world), slot.target + turn)];
             start_empty(world, machine, true);
-            sleep(SILENCE).await;
+            // A new leader measures the silence again, and a second event that lasts may still lead to one.
+            let mut measured_from = world.now();
+            while world.now() < measured_from + SILENCE || second_event::is_striking(world) {
+                sleep(SECOND / 2).await;
+                let group = &truth(world).groups[0];
+                let elected_at = group.leader().and_then(|it| group.replicas[it].elected_at);
+                measured_from = measured_from.max(elected_at.unwrap_or(0));
+            }
             if turn == 2 {
                 sleep(5 * SECOND).await;
                 let name = || machine.name.clone();

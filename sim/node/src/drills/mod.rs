@@ -12,7 +12,7 @@ mod sloppy;
 mod slowness;
 mod survivor;
 
-pub(crate) use advised::keep_copy_in_use;
+pub(crate) use advised::{keep_copy_in_use, next_step};
 
 use crate::check::finish::{self, WITHIN, eventually};
 use crate::clients::operator::{self, voters};
@@ -65,6 +65,12 @@ impl<'a> Drill<'a> {
     /// Runs a part of the drill, while second events strike any of the members.
     async fn disturbed<T>(&self, part: impl Future<Output = T>) -> T {
         second_event::during(self.world, &Vec::from_iter(finish::members(self.world)), part).await
+    }
+
+    /// The same, but the events spare the voter that the drill concerns.
+    async fn disturbed_elsewhere<T>(&self, part: impl Future<Output = T>) -> T {
+        let others = finish::members(self.world).filter(|it| it.number != self.machine.number);
+        second_event::during(self.world, &Vec::from_iter(others), part).await
     }
 
     fn request(&self) -> Request {
@@ -129,19 +135,20 @@ pub(crate) async fn when_idle(world: &Rc<World>) {
         "shared-storage" => {
             let verdict = storage::correlated::run(world, drill.slot).await;
             world.check("corruption", verdict.map_err(|why| why.to_string()));
+            drill.disturbed(finish::settle(world)).await;
         }
         "slowness" => slowness::run(&drill).await,
         "flips" => {
-            let verdict = storage::flips::run(world, drill.machine, drill.slot).await;
+            let healing = storage::flips::run(world, drill.machine, drill.slot);
+            let verdict = drill.disturbed_elsewhere(healing).await;
             world.check("corruption", verdict.map_err(|why| why.to_string()));
         }
         "full-disks" => {
-            world.check("expiry", storage::space::full_disks(world, drill.machine).await)
+            let renewals = storage::space::full_disks(world, drill.machine);
+            world.check("expiry", drill.disturbed_elsewhere(renewals).await);
         }
         // It has no recovery, and a restart would begin the trash's day again.
         "day-passed" => drill.cause().await,
-        // It waits for a cluster without faults before each wipe, and an outage can outlast that wait.
-        "replaced-by-a-rule" => drill.cause().await,
         _ => drill.disturbed(drill.cause()).await,
     }
     finish::run(world).await;

@@ -12,6 +12,9 @@ use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_service::Need;
 use std::path::Path;
 
+/// The milliseconds for which the recovered member is down. The longer ones outlast every memory of a peer that expires.
+const ABSENCES: (u64, u64) = (5_000, 40_000);
+
 async fn write(drill: &Drill<'_>, at: &Machine) -> Result<(), String> {
     put(&Request::by_owner(drill.world, at.number, Need::Recent)).await.map(drop)
 }
@@ -70,8 +73,15 @@ pub(super) async fn run(drill: &Drill<'_>) -> Result<(), String> {
     lost.iter().for_each(|it| it.down_until.set(0));
     second_event::during(world, &lost, serves_alone(drill, machine, &old, 8 * SECOND)).await?;
     serves_alone(drill, machine, &old, SECOND).await?;
+    // Its absence does not bring its writes to the old members.
+    let absence = slot.duration("absence", ABSENCES);
+    machine.down_until.set(world.now() + absence);
     world.cut_power(machine);
-    serves_alone(drill, machine, &old, 3 * SECOND).await
+    let reconnect = async {
+        sleep(absence - SECOND).await;
+        old.iter().for_each(|it| world.network.borrow_mut().reset(it.number));
+    };
+    tokio::join!(serves_alone(drill, machine, &old, absence + 3 * SECOND), reconnect).0
 }
 
 /// A copy of a running member starts on another machine. It must not take part, and the original keeps its place.
@@ -91,11 +101,16 @@ pub(super) async fn clone(drill: &Drill<'_>) -> Result<(), String> {
     copy.acts_as.set(machine.number);
     copy.may_fail.set(true);
     let mut has_opened = false;
-    for _ in 0..100 {
-        has_opened |= copy.node().is_some_and(|it| Some(it.peers().me().member) == original);
-        sleep(25 * MILLISECOND).await;
-        ensure!(is_ready(copy).is_err(), "a copy of {} serves beside it", machine.name);
-    }
+    let mut stays_out = async || {
+        for _ in 0..100 {
+            has_opened |= copy.node().is_some_and(|it| Some(it.peers().me().member) == original);
+            sleep(25 * MILLISECOND).await;
+            ensure!(is_ready(copy).is_err(), "a copy of {} serves beside it", machine.name);
+        }
+        Ok(())
+    };
+    drill.disturbed_elsewhere(stays_out()).await?;
+    stays_out().await?;
     ensure!(has_opened, "the copy does not start: {:?}", copy.last_error.borrow());
     eventually(world, ("identity", 5 * SECOND), async || is_ready(machine)).await;
     world.mark("cloned");

@@ -46,7 +46,7 @@ async fn write(drill: &Drill<'_>, of_streams: bool) {
 }
 
 /// A bare majority acknowledges a write. Some of its members return as copies, and the others return late. The ledger
-/// notices if the write is replaced meanwhile.
+/// notices if the write is replaced meanwhile. Then the cluster must serve again.
 async fn of_a_bare_majority(drill: &Drill<'_>, of_streams: bool) {
     let Drill { world, machine, slot, .. } = *drill;
     let mut all = Vec::from_iter(voters(world).into_iter().map(|it| &world.machines[it]));
@@ -71,7 +71,13 @@ async fn of_a_bare_majority(drill: &Drill<'_>, of_streams: bool) {
         }
     };
     second_event::during(world, copies, write_beside(&[copies, absent].concat())).await;
-    write_beside(late).await;
+    second_event::during(world, holders, write_beside(late)).await;
+    // A fenced member names its remedy. The cluster needs none while the others are a majority.
+    let serves_or_is_fenced = async || {
+        let fenced = all.iter().filter(|it| is_fenced(it, of_streams) == Some(true)).count();
+        if 2 * fenced >= all.len() { Ok(()) } else { try_write(drill, absent[0], of_streams).await }
+    };
+    drill.retry(serves_or_is_fenced).await;
     world.mark("copies-waited");
 }
 

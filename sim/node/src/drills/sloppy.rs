@@ -45,7 +45,10 @@ impl Drill<'_> {
         let choose = async || {
             keep_copy_in_use(self.world).await?;
             match next_step(self.world, self.machine).await? {
-                step @ NextStep::Choose { .. } => Err(format!("the next step is still: {step}")),
+                // A member that has just started may have another copy to choose from.
+                step @ (NextStep::Choose { .. } | NextStep::Wait(_)) => {
+                    Err(format!("the next step is still: {step}"))
+                }
                 _ => Ok(()),
             }
         };

@@ -22,6 +22,12 @@ pub(super) struct Append {
     pub(super) label: Option<u64>,
 }
 
+/// The id of the command for a deadline. No client sends it.
+pub(super) const EXPIRY: u64 = u64::MAX;
+/// A command whose id is a multiple of this sets the deadline, or postpones it.
+const DEADLINE_EVERY: u64 = 8;
+const DEADLINE_AFTER: Duration = Duration::from_millis(300);
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Data {
     /// The machine whose `Default` has created the cluster.
@@ -29,6 +35,8 @@ pub(super) struct Data {
     /// The first version, and then each migration with its index.
     versions: Vec<(u16, u64)>,
     pub(super) ids: Vec<u64>,
+    /// The log time of the deadline. The build with the older trait ignores it.
+    pub(super) due: Option<Duration>,
 }
 
 impl Default for Data {
@@ -36,7 +44,7 @@ impl Default for Data {
         let world = world();
         // A store has no `Default` that the cluster records.
         let origin = world.current_machine().filter(|_| !world.setup.has_store).map(|it| it.number);
-        Self { origin, versions: Vec::new(), ids: Vec::new() }
+        Self { origin, versions: Vec::new(), ids: Vec::new(), due: None }
     }
 }
 
@@ -56,9 +64,21 @@ impl Data {
         self.versions.push((context.version(), context.index()));
     }
 
+    /// The command for a deadline never runs early, twice, or for a deadline that was postponed.
+    pub(super) fn expire(&mut self, context: &Context) {
+        let due = self.due.take();
+        if due.is_none_or(|due| context.time() < due) {
+            world().fail("embedded-apply", format!("{context:?} expires the deadline {due:?}"));
+        }
+        world().mark("embedded-deadline");
+    }
+
     pub(super) fn append(&mut self, append: Append, context: Context, window: Duration) -> usize {
         self.versions.extend(self.versions.is_empty().then_some((context.version(), 0)));
         self.ids.push(append.id);
+        if append.id.is_multiple_of(DEADLINE_EVERY) {
+            self.due = Some(context.time() + DEADLINE_AFTER);
+        }
         let why = world().history().on_apply(Step { append, context, after: self.clone() }, window);
         why.inspect(|why| world().fail("embedded-apply", format!("{context:?} {why}: {self:?}")));
         self.ids.len() - 1

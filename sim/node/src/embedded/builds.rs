@@ -1,6 +1,6 @@
 //! The old and the new build of the application. Their commands have different types.
 
-use super::app::{Append, Data};
+use super::app::{Append, Data, EXPIRY};
 use super::divergence::Canary;
 use super::faults::{self, Site};
 use super::faulty::Faulty;
@@ -98,8 +98,21 @@ where
     fn apply(&mut self, command: <Self as App>::Command, context: &Context) -> usize {
         assert!(context.version() <= V, "an old build runs in an upgraded cluster");
         enter_in_memory(Site::Apply);
+        let append: Append = command.into();
+        if append.id == EXPIRY {
+            self.0.expire(context);
+            return 0;
+        }
         self.1.on_apply();
-        self.0.append(command.into(), *context, Self::RETRY_WINDOW)
+        self.0.append(append, *context, Self::RETRY_WINDOW)
+    }
+
+    fn deadline(&self, _: u16) -> Option<Duration> {
+        self.0.due
+    }
+
+    fn deadline_command() -> Option<<Self as App>::Command> {
+        Some(Append { id: EXPIRY, ..Append::default() }.into())
     }
 
     fn migrate(&mut self, context: &Context) {

@@ -3,7 +3,8 @@
 use super::faults::{Fault, Site};
 use super::lasting::STAGE;
 use super::{
-    Method, call, enabled, has_store, make_leader, occurs, on_each, status, until, voters,
+    Method, call, disturbed, enabled, has_store, make_leader, occurs, on_each, status, until,
+    voters,
 };
 use crate::slots::Slot;
 use crate::world::machine::Machine;
@@ -173,11 +174,11 @@ pub(super) async fn run(world: &World, damage: Damage, members: &[&Machine]) {
         Damage::AtRest => return,
         Damage::InSnapshot => return in_snapshot(world, others[0], others[1]).await,
     }
-    until(world, "the comparison of the states", async || {
+    let comparison = until(world, "the comparison of the states", async || {
         let is_over = !victim.is_enabled.get() || may_keep_running(world, victim);
         Ok(is_over.ok_or(format!("the damaged {} serves", victim.name))?)
-    })
-    .await;
+    });
+    disturbed(world, comparison).await;
     if has_witnesses(world) && !victim.is_enabled.get() {
         on_each(world, &[Method::Once, Method::Read]).await;
     } else {

@@ -263,3 +263,13 @@ pub(super) async fn inject(world: &Rc<World>) {
         }
     }
 }
+
+/// A method of the member's store fails for a while. An application in memory is slow instead.
+pub(crate) async fn fail_store(world: &World, victim: &Machine, slot: &Slot) {
+    let lasts = slot.duration("lasts", DURATIONS);
+    let until = world.now() + lasts;
+    victim.excused_until.update(|it| it.max(until + AFTERMATH));
+    let fault = Fault { until, spares_start: false, ..Fault::of(world, slot, "failing-method") };
+    world.embedded.faults.add(victim, fault);
+    sleep(lasts).await;
+}

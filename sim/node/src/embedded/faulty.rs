@@ -104,6 +104,14 @@ where
         run(Site::Apply, || Inner::<V>::apply(&mut transaction.inner, command, context))
     }
 
+    fn deadline(transaction: &Self::Transaction<'_>, version: u16) -> Result<Option<Duration>> {
+        Inner::<V>::deadline(&transaction.inner, version)
+    }
+
+    fn deadline_command() -> Option<Self::Command> {
+        Inner::<V>::deadline_command()
+    }
+
     fn set_note(
         transaction: &mut Self::Transaction<'_>,
         key: &[u8],

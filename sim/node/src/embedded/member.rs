@@ -1,8 +1,8 @@
 //! The program that embeds a host. It makes each call, and checks the result against the documentation.
 
-use super::app::{Append, Data};
+use super::app::{Append, Data, EXPIRY};
 use super::builds::{Command, OLD};
-use super::{Method, Outcome, divergence};
+use super::{Method, Outcome, divergence, is_plain};
 use crate::check::broken;
 use crate::slots::Slot;
 use crate::world::World;
@@ -308,9 +308,14 @@ impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Memb
         holdfast_env::timeout(Duration::from_secs(2), host.stopped()).await.unwrap_or(Ok(()))?;
         let applied = self.applied();
         for position in first..=applied {
-            let (next, history) =
-                (commands.next().now_or_never().transpose()?, self.world.history());
-            let next = next.as_ref().map(|it| (it.command.clone().into(), it.context, it.reply));
+            let next = loop {
+                let next = commands.next().now_or_never().transpose()?;
+                let next = next.map(|it| (it.command.clone().into(), it.context, it.reply));
+                if next.as_ref().is_none_or(|(append, ..): &(Append, _, _)| append.id != EXPIRY) {
+                    break next;
+                }
+            };
+            let history = self.world.history();
             let step = history.steps[..applied]
                 .get(position)
                 .map(|it| (it.append.clone(), it.context, position));
@@ -333,7 +338,7 @@ impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Memb
         Ok(())
     }
 
-    /// Succeeds if the status is that of an idle and upgraded cluster.
+    /// Succeeds if the status is that of an idle and upgraded cluster, whose deadline has been handled.
     fn status(&self) -> Outcome {
         let (status, history) = (self.host.status(), self.world.history());
         let members = &history.members;
@@ -347,12 +352,15 @@ impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Memb
                 && (!leads && !is_leader
                     || (it.is_connected, it.lag, it.version) == (true, Some(0), Some(A::VERSION)))
         };
+        let is_due = |state: Option<&A>| state.is_none_or(|it| data(it).due.is_some());
+        let awaits_deadline = !is_plain(self.world) && self.inner.view().try_read_open(is_due)?;
         let is_settled = status
             .members
             .iter()
             .map(|it| (&it.name, it.role != Role::Learner))
             .eq(expected)
             && status.members.iter().all(is_healthy)
+            && !awaits_deadline
             && (status.is_ready(), status.version) == (true, Some(A::VERSION))
             && history.entries.keys().last() == Some(&status.applied_index)
             && self.host.metrics().contains(&format!("\nholdfast_is_leader {}", u8::from(leads)));

@@ -6,7 +6,7 @@
 //! store can also fail. After the workload, the healthy members must serve within the bound of
 //! `slowness` beside a frozen or faulty member, during slow exports, and while a migration fails.
 //! Then one member's state is damaged, and only those who hold that state may be stopped. The run
-//! ends with a recovery and a restore.
+//! ends with a recovery and a restore. Second events strike the upgrade, the comparison and both recoveries.
 
 mod app;
 mod builds;
@@ -20,8 +20,9 @@ mod steady;
 mod upgrade;
 
 pub(crate) use divergence::on_job;
-pub(crate) use faults::{delay_of_job, take_cost};
+pub(crate) use faults::{delay_of_job, fail_store, take_cost};
 
+use crate::second_event;
 use crate::slots::{Slot, Slots, pick};
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
@@ -35,7 +36,6 @@ use scenario::Scenario;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
-use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// Its decisions have their own places on the tape.
@@ -191,6 +191,7 @@ async fn within(
     what: &str,
     mut attempt: impl AsyncFnMut() -> Outcome,
 ) {
+    let begun = world.now();
     let mut last = "it does not return".into();
     let repeat = async {
         while let Err(why) = attempt().await {
@@ -198,8 +199,22 @@ async fn within(
             sleep(POLL).await;
         }
     };
-    let done = holdfast_env::timeout(Duration::from_micros(limit), repeat).await;
-    world.check("embedded-progress", done.map_err(|_| format!("`{what}` fails: {last}")));
+    let timeout = async {
+        while world.now() < second_event::deadline(world, begun, limit) {
+            sleep(SECOND.min(second_event::deadline(world, begun, limit) - world.now())).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = repeat => return,
+        () = timeout => {}
+    }
+    world.fail("embedded-progress", format!("`{what}` fails: {last}"));
+}
+
+/// Runs a recovery, while second events strike any of the members.
+async fn disturbed<T>(world: &World, recovery: impl Future<Output = T>) -> T {
+    second_event::during(world, &enabled(world), recovery).await
 }
 
 /// Waits for a condition that need not occur. Returns whether it has.
@@ -222,11 +237,13 @@ async fn call_about(world: &World, machine: &Machine, method: Method, target: &M
     send(world, machine, call).await?
 }
 
+/// Asks a member to lead.
+pub(crate) async fn transfer(world: &World, machine: &Machine) -> Outcome {
+    call_about(world, machine, Method::Transfer, machine).await
+}
+
 async fn make_leader(world: &World, machine: &Machine) {
-    until(world, "a transfer", async || {
-        call_about(world, machine, Method::Transfer, machine).await
-    })
-    .await;
+    until(world, "a transfer", async || transfer(world, machine).await).await;
 }
 
 async fn on_each(world: &World, methods: &[Method]) {
@@ -365,7 +382,7 @@ async fn disasters(world: &World) {
             machine.may_fail.set(false);
             machine.is_enabled.set(true);
         }
-        on_each(world, &[Method::Read, Method::Retry, Method::Execute]).await;
+        disturbed(world, on_each(world, &[Method::Read, Method::Retry, Method::Execute])).await;
         let Some((count, _)) = *shared.backup.borrow() else { return };
         if shared.is_restored.replace(true) {
             return world.mark("embedded-restored");

@@ -3,7 +3,7 @@
 use super::builds::{NEW, OLD};
 use super::faults::{BOUNDS_IN_A_HANG, Fault, Site};
 use super::lasting::{self, Minority, STAGE, beyond_bound, probe};
-use super::{Method, PATIENCE, enabled, has_started, on_each, status, until, within};
+use super::{Method, PATIENCE, disturbed, enabled, has_started, on_each, status, until, within};
 use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, World, sleep};
@@ -34,6 +34,7 @@ pub(super) async fn run(world: &World, drill: Upgrade) {
     let Some((last, others)) = members.split_last() else { return };
     for (position, machine) in others.iter().enumerate() {
         install(world, machine).await;
+        disturbed(world, on_each(world, &[Method::Read])).await;
         on_each(world, &[Method::Read]).await;
         if position == 0 && drill == Upgrade::MixedBuilds {
             lasting::without(world, machine).await;
@@ -50,11 +51,11 @@ pub(super) async fn run(world: &World, drill: Upgrade) {
     }
     world.machines.iter().for_each(|spare| spare.outdated_until.set(0));
     let limit = PATIENCE + PAUSE_IN_TRIALS * BOUNDS_IN_A_HANG * beyond_bound(world);
-    within(world, limit, "the upgrade after its faults", async || {
+    let completion = within(world, limit, "the upgrade after its faults", async || {
         let status = status(world, last).ok_or("the member is down")?;
         if status.version == Some(NEW) { Ok(()) } else { Err(format!("{status:?}").into()) }
-    })
-    .await;
+    });
+    disturbed(world, completion).await;
     on_each(world, &[Method::Status]).await;
 }
 

@@ -219,6 +219,9 @@ impl<'a> Dispute<'a> {
         let world = self.world;
         Command::Lead(self.witnesses[0].name.clone()).repeat(world).await;
         for machine in self.absent.iter().copied().chain([self.victim.machine]) {
+            // A second event may keep the operator from reading its state for a while.
+            let is_readable = || (machine.applied() > 0).ok_or(format!("{} is down", machine.name));
+            self.until(is_readable).await?;
             if is_wrong(machine) {
                 self.replace(machine).await;
             }

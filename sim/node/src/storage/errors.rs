@@ -1,9 +1,11 @@
 //! Generates full disks and failed operations.
 
+use crate::check::finish::is_ready;
 use crate::slots::Slot;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
+use holdfast_fsm::Trust;
 use holdfast_log::mem_disk::Op::{
     self, Create, Read, Rename, SetLen, Sync, SyncDir, Unlink, Write,
 };
@@ -74,7 +76,7 @@ pub(crate) async fn outage_on(
     for machine in &machines {
         machine.store_outage.set((outage, until));
         // A member verifies its store again every few seconds, and may then have to restart.
-        machine.excused_until.update(|it| it.max(until + 8 * SECOND));
+        machine.excuse_for_file("store", world.now(), until + 8 * SECOND);
         if restarts {
             world.kill(machine);
         }
@@ -104,9 +106,16 @@ pub(crate) fn renew_outage(world: &World, machine: &Machine) {
     }
 }
 
+/// A member that has rebuilt its store from the log asks for a restart once it has caught up. The operator gives it that.
+pub(crate) fn restart_if_rebuilt(world: &World, machine: &Machine) {
+    let trust = machine.node().and_then(|node| node.view()?.trust().ok());
+    if trust == Some(Trust::Rebuilt) && is_ready(machine).is_ok() {
+        world.stop(machine);
+    }
+}
+
 /// Restarts the node. During that start, one of its small files cannot be read, or reads as zeros.
 pub(crate) async fn start_with_an_unreadable_file(world: &World, machine: &Machine, slot: &Slot) {
-    machine.excused_until.update(|it| it.max(world.now() + 4 * SECOND));
     world.kill(machine);
     let disk = machine.disk();
     // The checkers read the partitions from the same disk.
@@ -116,11 +125,15 @@ pub(crate) async fn start_with_an_unreadable_file(world: &World, machine: &Machi
     let files = Vec::from_iter(disk.files().into_iter().filter(is_small));
     let Some((path, _)) = files.get(slot.draw("file") % files.len().max(1)) else { return };
     tracing::info!("FAULT {} cannot read {path}", machine.name);
+    let name = path.rsplit('/').next().expect("there is a last part");
+    machine.excuse_for_file(name, world.now(), world.now() + 4 * SECOND);
     if slot.one_in("zeros", 2) {
         disk.read_zeros(path, 0);
     } else {
         disk.fail_next(Read, path);
     }
+    machine.unreadable_file.replace(Some(name.to_owned()));
     sleep(SECOND).await;
     disk.clear_failures();
+    machine.unreadable_file.take();
 }

@@ -12,6 +12,7 @@ use crate::check::ensure;
 use crate::check::finish::{self, WITHIN};
 use crate::check::quorum::{GROUPS, published};
 use crate::clients::operator::{change, start_empty, voters};
+use crate::second_event;
 use crate::slots::{self, pick};
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{MILLISECOND, SECOND, World, sleep};
@@ -155,10 +156,10 @@ impl Victim<'_> {
     ) -> Result<(), String> {
         // The slowest scrub pauses for a second after each segment.
         let segments = self.machine.disk().used() / world.setup.segment_bytes;
-        let deadline = world.now().max(world.setup.duration) + WITHIN + segments * SECOND;
+        let begun = world.now().max(world.setup.duration);
         while let Err(why) = check() {
             ensure!(
-                world.now() < deadline,
+                world.now() < second_event::deadline(world, begun, WITHIN + segments * SECOND),
                 "{why}; it says {:?}",
                 complaint(self.machine, self.group)
             );

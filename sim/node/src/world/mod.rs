@@ -23,6 +23,7 @@ use crate::clients::broker::mistakes;
 use crate::clients::export::Backup;
 use crate::clients::leases::Grant;
 use crate::nemesis::Triggers;
+use crate::second_event::SecondEvents;
 use crate::setup::Setup;
 use crate::waits::Waits;
 use executor::Executor;
@@ -76,6 +77,7 @@ pub(crate) struct World {
     /// What the brokers in the nodes do.
     pub(crate) brokers: Cell<Activity>,
     pub(crate) triggers: RefCell<Triggers>,
+    pub(crate) second_events: SecondEvents,
     pub(crate) waits: RefCell<Waits>,
     /// Every token that was ever issued, including revoked ones.
     pub(crate) tokens: RefCell<Vec<String>>,
@@ -119,6 +121,7 @@ impl World {
             operator: tokio::sync::Mutex::default(),
             brokers: Cell::new(Activity::Writing),
             triggers: RefCell::default(),
+            second_events: SecondEvents::default(),
             tokens: RefCell::default(),
             passwords: RefCell::default(),
             records: RefCell::default(),

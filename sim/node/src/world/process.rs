@@ -124,12 +124,16 @@ impl World {
             }
             if let Err(error) = &end {
                 tracing::info!("fails: {error}");
-                machine.last_error.replace(Some(error.to_string()));
+                let text = error.to_string();
+                // The drills take any other error for a verdict on the member.
+                if machine.unreadable_file.borrow().as_ref().is_none_or(|it| !text.contains(it)) {
+                    machine.last_error.replace(Some(text));
+                }
             }
             match end {
                 _ if machine.may_fail.get() => {}
                 Ok(()) => steps::on_exit(&world),
-                Err(_) if machine.is_excused(world.now()) => {}
+                Err(error) if machine.may_stop_with(&error.to_string(), world.now()) => {}
                 Err(error) => {
                     world.fail("unexpected-stop", format!("{} stopped: {error}", machine.name));
                 }

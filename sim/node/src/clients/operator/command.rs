@@ -5,7 +5,10 @@ use super::partitions::archive_obstacle;
 use crate::check::acknowledged::are_elsewhere;
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, json};
+use crate::drills::next_step;
+use crate::second_event;
 use crate::slots::pick;
+use crate::storage::errors::restart_if_rebuilt;
 use crate::world::machine::Machine;
 use crate::world::{MILLISECOND, SECOND, World, sleep};
 use holdfast_consensus::Micros;
@@ -265,7 +268,7 @@ impl Command {
     /// Repeats the command until it is done, and returns the request that reported that.
     pub(crate) async fn repeat(&self, world: &Rc<World>) -> Request {
         self.intend(world);
-        let deadline = world.now().max(world.setup.duration) + DONE_WITHIN;
+        let begun = world.now().max(world.setup.duration);
         loop {
             let attempt = world.commands.get() + usize::try_from(world.now() / SECOND).unwrap_or(0);
             match self
@@ -276,12 +279,18 @@ impl Command {
                     world.check("drain", self.leaves_no_record(&request));
                     return request;
                 }
-                Err(why) if world.now() > deadline => {
-                    world.fail("progress", format!("{self:?} is never done: {}", why.message));
+                Err(why) if world.now() > second_event::deadline(world, begun, DONE_WITHIN) => {
+                    let leader = world.machines.iter().find(|it| it.leads());
+                    let step = next_step(world, leader.unwrap_or(&world.machines[0])).await;
+                    let evidence = format!("{self:?} is never done: {}; {step:?}", why.message);
+                    world.fail("progress", evidence);
                 }
                 Err(why) => {
                     if let Some((machine, _)) = self.emptied(world) {
                         archive_obstacle(world, machine, &why.message);
+                        if why.message.contains("restart the node") {
+                            restart_if_rebuilt(world, machine);
+                        }
                     }
                 }
             }

@@ -6,6 +6,7 @@ use crate::check::finish::{WITHIN, eventually};
 use crate::check::{ensure, removals};
 use crate::clients::{self, leases};
 use crate::focus::Feature;
+use crate::second_event;
 use crate::slots::Slot;
 use crate::world::machine::{DATA_DIR, Machine};
 use crate::world::{SECOND, World, sleep};
@@ -136,9 +137,9 @@ fn has_followed(
 
 /// Waits for the cluster rules to make a change that they allow.
 async fn await_rule(world: &World, what: &str, is_done: impl Fn(&Membership) -> bool) {
-    let deadline = world.now().max(world.setup.duration) + 90 * SECOND;
+    let begun = world.now().max(world.setup.duration);
     while !is_done(&world.ledger.borrow().metadata.members()) {
-        if world.now() > deadline {
+        if world.now() > second_event::deadline(world, begun, 90 * SECOND) {
             world.fail("progress", format!("the rules never {what}"));
         }
         sleep(SECOND / 10).await;
