@@ -136,6 +136,8 @@ fn a_starting_member_yields_to_a_descendant_that_has_served_even_after_it_has_fa
         let mut rivals = Rivals::new(Vec::new());
         rivals.recall_service();
         rivals.observe(0, &original(1), &recovered(), served);
+        // A later handshake ends the memory of rivals that have fallen silent.
+        rivals.observe(60 * SECOND, &original(1), &original(2), BeforeStart);
         assert_eq!(rivals.displacing(60 * SECOND, &original(1)).len(), usize::from(yields));
         assert_eq!(rivals.served() == Yields, yields, "{served:?}");
         rivals.observe(61 * SECOND, &original(1), &recovered(), Yields);

@@ -443,6 +443,21 @@ fn log_time_pauses_while_applying_stalls() {
 }
 
 #[test]
+fn log_time_pauses_while_applying_stalls_and_entries_keep_committing() {
+    let (mut rig, before) = leader_with_long_timeout();
+    rig.step(Input::Applied { through: Index(2) });
+    for ticket in 2..102 {
+        // The previous entry commits only now, so one is always in flight.
+        rig.propose(ticket..ticket + 1);
+        rig.sync();
+        rig.deliver(B, ack(5, 1, (5, ticket + 1)));
+        rig.after(SECOND / 10);
+    }
+    assert_eq!(rig.core.commit(), Index(102));
+    assert_eq!(first_log_time(&rig.propose(102..103)) - before, SECOND);
+}
+
+#[test]
 fn log_time_pauses_while_log_is_full() {
     let (mut rig, before) = leader_with_long_timeout();
     rig.step(Input::Room { has: false });

@@ -11,7 +11,7 @@ use holdfast_fsm::startup::{Directory, Member, Partitions};
 use holdfast_fsm::{StoreOptions, View};
 use holdfast_host::restore::files::preview;
 use holdfast_log::home::group_dir;
-use holdfast_log::{HomeOptions, Identity, LogOptions};
+use holdfast_log::{Disk, DiskFile, HomeOptions, Identity, LogOptions, Mode};
 use holdfast_node::restore::recover::{Consent, recover};
 use holdfast_node::restore::{
     RestoreError, ReturningAccess, import, restore_member, set_aside, undo,
@@ -284,12 +284,21 @@ fn with_a_small_file_torn_or_missing() {
     println!("{search}");
 }
 
-#[test]
-fn with_each_disk_call_failing() {
+/// `doubt` changes the directory of a healthy member. `is_careful` must hold whenever that member has started again.
+fn fail_each_disk_call(doubt: impl FnOnce(&Path), is_careful: impl Fn(&Path) -> bool) {
     let _testbed = Testbed::start();
     let mut fixture = Fixture::new();
     fixture.trio.stop_all();
-    let start = || start(&fixture.dir);
+    doubt(&fixture.dir);
+    let restarts = Cell::new(0);
+    let start = || {
+        let started = start(&fixture.dir);
+        if matches!(started, Start::Serves { voters: 3, .. }) {
+            assert!(is_careful(&fixture.dir), "it has forgotten its doubt");
+            restarts.update(|count| count + 1);
+        }
+        started
+    };
     let search = Search::new(&fixture.dir, &start);
     let stopped = Image::of(&fixture.dir, "stopped");
     let faults = Cell::new(0);
@@ -297,7 +306,45 @@ fn with_each_disk_call_failing() {
         faults.update(|count| count + search.fail_calls(from, command));
     });
     assert!(faults.get() > 100, "only {} calls have failed", faults.get());
-    println!("{search}");
+    assert!(restarts.get() > 10, "the member has started only {} times", restarts.get());
+    println!("{} faults, {search}", faults.get());
+}
+
+#[test]
+fn with_each_disk_call_failing_on_a_healthy_member() {
+    fail_each_disk_call(|_| (), |_| true);
+}
+
+#[test]
+fn with_each_disk_call_failing_on_a_copy() {
+    let mark_as_copy = |dir: &Path| {
+        let text = disk::read_to_string(dir.join("peers")).expect("it was written");
+        disk::write(dir.join("peers"), text.replace("inode=", "inode=777")).unwrap();
+        let file = holdfast_env::open_disk(dir).unwrap().open("peers", Mode::Write);
+        file.and_then(|file| file.sync()).unwrap();
+    };
+    fail_each_disk_call(mark_as_copy, |dir| {
+        disk::read_to_string(dir.join("peers")).is_ok_and(|text| text.contains("inode=777"))
+    });
+}
+
+#[test]
+fn with_each_disk_call_failing_on_a_party_to_a_dispute() {
+    let dispute = |dir: &Path| disk::write(dir.join("store/disputed"), "3").unwrap();
+    fail_each_disk_call(dispute, |dir| disk::exists(dir.join("store/disputed")));
+}
+
+#[test]
+fn with_each_disk_call_failing_on_a_member_that_must_rebuild_its_store() {
+    let store =
+        |dir: &Path| holdfast_env::open_disk(dir).unwrap().inode("store/meta.redb").unwrap();
+    let wrong_store = Cell::new(0);
+    let contradict = |dir: &Path| {
+        wrong_store.set(store(dir));
+        let disk = holdfast_env::open_disk(dir).expect("it exists");
+        holdfast_fsm::contradicted(&disk, "the others differ").unwrap();
+    };
+    fail_each_disk_call(contradict, |dir| store(dir) != wrong_store.get());
 }
 
 /// Some files are read only by a whole node, such as its access policy and the record of its restore.

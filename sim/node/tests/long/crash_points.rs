@@ -16,6 +16,7 @@ use holdfast_sim_node::testbed::crashes::{
 };
 use holdfast_sim_node::testbed::{Testbed, block_on, disk, free_ports};
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::marker::PhantomData;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -139,7 +140,7 @@ impl<A: Sum> Fixture<A> {
 
     /// What [`Builder::recover`] does, with small segments.
     fn recover(&self, accept_loss: bool) -> Result<(), String> {
-        let disk = env::open_disk(&self.dir).expect("the disk works");
+        let disk = env::open_disk(&self.dir).map_err(|why| why.to_string())?;
         let epoch = clock::random_u64().expect("a number");
         let options = self.options(accept_loss);
         let recovered = restore::recover::<A>(&disk, &options, epoch, clock::wall_millis());
@@ -177,6 +178,14 @@ impl<A: Sum> Fixture<A> {
             &search.complete(from, &set_aside),
             &command("restore_from", &restore, restored, false),
         );
+    }
+
+    /// True if the stored state is the leader's, before any entry is replayed.
+    fn has_installed(&self, image: &Image) -> bool {
+        image.mount(&self.dir);
+        let disk = env::open_disk(&self.dir).expect("the disk works");
+        let machine = A::open_machine(&disk, &self.options(false).store).expect("it is intact");
+        !machine.view().read(A::sum).is_multiple_of(SAVED)
     }
 
     /// Records a deposed leader that receives a snapshot, takes checkpoints, and rebuilds its state.
@@ -227,10 +236,30 @@ fn search<A: Sum>() {
     assert!(served.contains("002000"), "the deposed leader has its entries: {served}");
     let has_snapshot = |image: &Image| image.paths().iter().any(|it| it.ends_with(".partial"));
     assert!(origins.iter().any(has_snapshot), "it receives a snapshot");
+    let installed = origins.iter().find(|it| fixture.has_installed(it)).expect("it installs one");
+    let is_copy = installed.paths().iter().any(|it| it.ends_with("store/unconfirmed"));
+    assert!(is_copy, "{}: a copy counts as a witness", installed.story);
     search.share(&origins, |from, visit| fixture.commands(&search, from, visit));
     let stopped = origins.last().expect("there is one");
     fixture.commands(&search, stopped, &|from, command| search.damage_small_files(from, command));
     println!("{search}");
+}
+
+fn fail_each_disk_call<A: Sum>() {
+    let _testbed = Testbed::start();
+    let (fixture, hosts) = Fixture::<A>::new();
+    block_on(stop_all(&hosts));
+    let start = || fixture.start();
+    let search = Search::new(&fixture.dir, &start);
+    let faults = Cell::new(0);
+    fixture.commands(&search, &Image::of(&fixture.dir, "stopped"), &|from, command| {
+        // A restore is a part of a start, and no offline call.
+        if command.name != "restore_from" {
+            faults.update(|count| count + search.fail_calls(from, command));
+        }
+    });
+    assert!(faults.get() > 100, "only {} calls have failed", faults.get());
+    println!("{} faults, {search}", faults.get());
 }
 
 impl Sum for Counter {
@@ -261,4 +290,14 @@ fn of_a_state_in_memory() {
 #[test]
 fn of_a_database() {
     search::<OnDisk<Journaled<Counter>>>();
+}
+
+#[test]
+fn with_each_disk_call_failing_for_a_state_in_memory() {
+    fail_each_disk_call::<Counter>();
+}
+
+#[test]
+fn with_each_disk_call_failing_for_a_database() {
+    fail_each_disk_call::<OnDisk<Journaled<Counter>>>();
 }
