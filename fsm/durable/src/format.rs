@@ -125,10 +125,9 @@ pub(crate) struct Unverified<A> {
 impl<A: App> Unverified<A> {
     /// Verifies the `len` bytes that were written, and returns those to append. `open` reads them from an offset.
     pub(crate) fn finish<R: Read>(self, open: impl Fn(u64) -> R, len: u64) -> io::Result<Vec<u8>> {
-        let (open, len) = (
-            |at| BufReader::with_capacity(BUFFER_BYTES, open(self.offset + at)),
-            len - self.offset,
-        );
+        let open = |at| BufReader::with_capacity(BUFFER_BYTES, open(self.offset + at));
+        let too_short = || io::Error::other("the file is shorter than what was written to it");
+        let len = len.checked_sub(self.offset).ok_or_else(too_short)?;
         let all = || -> io::Result<_> {
             let mut bytes = Vec::new();
             open(0).read_to_end(&mut bytes).map(|_| bytes)
