@@ -72,7 +72,7 @@ fn file_above_its_share_shrinks_during_writes() {
 fn closed_on_a_full_disk(disk: &MemDisk) -> (Replica, Applied) {
     let mut replica = Replica::on(disk, 4 << 20);
     replica.rewrite();
-    let pinned = replica.store.view().image().unwrap();
+    let pinned = replica.store.view().image().expect("the store is open");
     (0..12).for_each(|_| replica.rewrite());
     drop(pinned);
     let applied = replica.store.applied();
