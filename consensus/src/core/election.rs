@@ -417,9 +417,8 @@ impl Core {
         let yields_until = match &self.role {
             Role::Follower(follower) => follower.timeout,
             // Holdfast extension: on slow links, random timeouts separate the candidates poorly.
-            // After repeated failures, a candidate gives way to a better one for one timeout. So does
-            // one whose pre-vote has timed out, because both may have lost their connection.
-            Role::Candidate(_) | Role::PreCandidate(_) if shared.timeouts.have_grown() => deadline,
+            // After repeated failures, a candidate gives way to a better one for one timeout.
+            Role::Candidate(_) if shared.timeouts.have_grown() => deadline,
             _ => shared.now,
         };
         let role = PreCandidate { deadline, resend_at, yields_until, votes };

@@ -33,7 +33,7 @@
 //!
 //! On slow links, candidates often split the vote again. Once its timeouts have grown, a failed
 //! candidate therefore gives way for one timeout to a pre-vote with a newer log, or with the same
-//! log and a lower member id. The same holds after a pre-vote that has timed out.
+//! log and a lower member id.
 
 use super::latency::Stopwatch;
 use crate::io::CoreConfig;

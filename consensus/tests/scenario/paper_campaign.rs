@@ -204,20 +204,3 @@ fn failed_candidate_gives_way_once_to_a_better_one() {
         assert_eq!(rig.core.role(), role);
     }
 }
-
-#[test]
-fn failed_candidate_still_gives_way_after_a_pre_vote_without_replies() {
-    let mut rig = Rig::follower(3, 5, &[(4, 1)]);
-    for term in 6..8 {
-        rig.expire();
-        rig.deliver(B, vote(term, true, term, true));
-        rig.sync();
-    }
-    let connected_at = rig.now + 60_000_000;
-    while rig.now < connected_at {
-        rig.expire();
-    }
-    assert_eq!(rig.core.role(), RoleKind::PreCandidate);
-    rig.deliver(B, vote_request(8, true, (5, 2), false));
-    assert_eq!(rig.core.role(), RoleKind::Follower);
-}
