@@ -54,14 +54,19 @@ impl InFlight {
 
     /// The status and the body.
     pub(crate) fn response(self) -> (u16, String) {
+        self.try_response().unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    /// Fails if the node has ended before it has responded.
+    pub(crate) fn try_response(self) -> Result<(u16, String), String> {
         let Self { mut stream, sent } = self;
         let mut answer = Vec::new();
         let read = stream.read_to_end(&mut answer);
         let answer = String::from_utf8_lossy(&answer).into_owned();
         let status = answer.split(' ').nth(1).and_then(|s| s.parse().ok());
-        let status = status.unwrap_or_else(|| panic!("no answer ({sent:?}, {read:?}): {answer:?}"));
+        let status = status.ok_or_else(|| format!("no answer ({sent:?}, {read:?}): {answer:?}"))?;
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        (status, body.to_owned())
+        Ok((status, body.to_owned()))
     }
 }
 

@@ -2,7 +2,7 @@
 //! cluster serves the acknowledged value.
 
 use crate::common::{
-    Cluster, Testbed, binary, disk, eventually, http, kill, listens, sleep, wait_not_ready,
+    Cluster, InFlight, Testbed, binary, disk, eventually, kill, listens, sleep, wait_not_ready,
 };
 use crate::disputed_pair::disputed;
 use holdfast_log::mem_disk::Call;
@@ -36,7 +36,9 @@ struct Case {
 /// A local read. Nothing but the acknowledged value is ever returned.
 fn is_served(trio: &Cluster, node: u16, story: &str) -> bool {
     let port = trio.port + node;
-    let read = listens(port).then(|| http(port, "GET", "/v1/kv/account?level=local", b""));
+    let send = || InFlight::send(port, "GET", "/v1/kv/account?level=local", &[], b"");
+    // A verdict may stop the node at any moment.
+    let read = listens(port).then(send).and_then(|request| request.try_response().ok());
     let value = read.filter(|(status, _)| *status != 503);
     assert!(value.as_ref().is_none_or(|it| *it == (200, "right".into())), "{story}: {value:?}");
     value.is_some()
