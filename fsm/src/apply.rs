@@ -11,9 +11,10 @@ mod streams;
 mod topics;
 
 use crate::answer::Answer;
-use crate::command::{Command, CreateTopic, DeleteTopic, Envelope, EnvelopeFault, PutMember, kind};
+use crate::command::{Command, CreateTopic, DeleteTopic, Envelope, EnvelopeFault, PutMember};
 use crate::header::Header;
 use crate::mvcc::recorder;
+use crate::notice::Notice;
 use crate::once;
 use crate::records::{self, Member, ResourceKind, Stamp, TableId, Tombstone, Topic};
 use crate::rows::Rows;
@@ -21,10 +22,17 @@ use crate::rules::Rule;
 use crate::session;
 use crate::tombstones;
 use bytes::Bytes;
-use holdfast_command::assign::{AssignToMember, Reassign};
-use holdfast_command::checked::CheckedCommand;
+use holdfast_command::Payload;
+use holdfast_command::assign::AssignToMember;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Body, Entry};
+
+/// The result of an entry that has a command.
+pub(crate) struct AppliedCommand {
+    pub(crate) response: Bytes,
+    /// True if watchers need a note in case it has changed nothing.
+    pub(crate) may_change: bool,
+}
 
 /// Applies one entry and advances the header to it, even if its command is rejected. Otherwise the
 /// entry would be applied again after a restart.
@@ -32,7 +40,7 @@ pub(crate) fn entry(
     rows: &mut Rows<'_>,
     header: &mut Header,
     entry: &Entry,
-) -> Result<Option<Bytes>, StoreFault> {
+) -> Result<Option<AppliedCommand>, StoreFault> {
     session::sweep(rows, header.time, entry.time)?;
     let answer = match &entry.body {
         Body::Blank => None,
@@ -54,86 +62,79 @@ fn command(
     header: &mut Header,
     entry: &Entry,
     bytes: &[u8],
-) -> Result<Bytes, StoreFault> {
+) -> Result<AppliedCommand, StoreFault> {
     let envelope = match Envelope::open(bytes) {
         Ok(envelope) => envelope,
-        Err(EnvelopeFault::Malformed) => return Ok(rows.undecodable(Answer::Undecodable).encode()),
+        Err(EnvelopeFault::Malformed) => {
+            rows.notice = Some(Notice::Undecodable);
+            return Ok(AppliedCommand {
+                response: Answer::Undecodable.encode(),
+                may_change: false,
+            });
+        }
         Err(EnvelopeFault::Unknown { kind }) => {
             return Err(StoreFault::UnknownType { at: entry.id.index, kind });
         }
     };
     header.newest_type = header.newest_type.max(envelope.kind);
-    let Some(session_ref) = envelope.session else {
-        return execute(rows, header, entry, &envelope);
+    let payload = envelope.decode().ok();
+    // After a rollback, release 0.2.0 needs the note of an undecodable transaction to serve a watch across it.
+    let may_change = payload.as_ref().is_none_or(Payload::may_change);
+    let admitted = match envelope.session {
+        None => None,
+        Some(session_ref) => match session::admit(rows, session_ref, entry.time)? {
+            session::Admission::Respond(response) => {
+                return Ok(AppliedCommand { response, may_change });
+            }
+            session::Admission::Execute(admitted) => Some((admitted, session_ref)),
+        },
     };
-    let admitted = match session::admit(rows, session_ref, entry.time)? {
-        session::Admission::Respond(answer) => return Ok(answer),
-        session::Admission::Execute(admitted) => admitted,
+    let response = match payload {
+        Some(payload) => execute(&mut ApplyContext { rows, header, entry }, payload)?,
+        None => {
+            rows.notice = Some(Notice::Undecodable);
+            envelope.undecodable_response()
+        }
     };
-    let answer = execute(rows, header, entry, &envelope)?;
-    session::record(rows, admitted, session_ref, entry, answer.clone())?;
-    Ok(answer)
+    if let Some((admitted, session_ref)) = admitted {
+        session::record(rows, admitted, session_ref, entry, response.clone())?;
+    }
+    Ok(AppliedCommand { response, may_change })
 }
 
-fn execute(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
-) -> Result<Bytes, StoreFault> {
-    Ok(match envelope.kind {
-        kind::ONCE => {
-            let run = |rows: &mut _, command| run(rows, header, entry, command);
-            once::apply(rows, entry, envelope, run)?.encode()
+fn execute(context: &mut ApplyContext<'_, '_>, payload: Payload) -> Result<Bytes, StoreFault> {
+    Ok(match payload {
+        Payload::Command(command) => run(context, command)?.encode(),
+        Payload::Once(once, command) => {
+            once::apply(context, &once, |context| run(context, command))?.encode()
         }
-        kind::TRANSACTION => keys::transact(rows, header, entry, envelope)?.encode(),
-        kind::EXPIRE => keys::expire(rows, header, entry, envelope)?.encode(),
-        kind::REAP => tombstones::reap(rows, header, entry, envelope)?.encode(),
-        kind::STREAM | kind::STREAM_SETTING => streams::apply(rows, entry, envelope)?.encode(),
-        kind::ASSIGN_TO_MEMBER => assign_to_member(rows, header, entry, envelope)?.encode(),
-        kind::REASSIGN => match Reassign::open(envelope) {
-            Ok(it) => placement::reassign(&mut ApplyContext { rows, header, entry }, it)?.encode(),
-            Err(_) => rows.undecodable(Answer::Undecodable).encode(),
-        },
-        kind::MVCC => mvcc::apply(&mut ApplyContext { rows, header, entry }, envelope)?.encode(),
-        kind::SKIP_REVISIONS => {
-            mvcc::skip(&mut ApplyContext { rows, header, entry }, envelope)?.encode()
-        }
-        kind if CheckedCommand::KINDS.contains(&kind) => {
-            checked::apply(&mut ApplyContext { rows, header, entry }, envelope)?
-        }
-        _ => match envelope.command() {
-            Ok(command) => run(rows, header, entry, command)?.encode(),
-            Err(_) => rows.undecodable(Answer::Undecodable).encode(),
-        },
+        Payload::Transaction(ticket, it) => keys::transact(context, ticket, it)?.encode(),
+        Payload::Expire(it) => keys::expire(context, &it)?.encode(),
+        Payload::Topic(ticket, it) => checked::apply(context, ticket, it)?,
+        Payload::Reap(it) => tombstones::reap(context, &it)?.encode(),
+        Payload::Stream(ticket, it) => streams::apply(context, ticket, it)?.encode(),
+        Payload::AssignToMember(it) => assign_to_member(context, it)?.encode(),
+        Payload::Mvcc(it) => mvcc::apply(context, it)?.encode(),
+        Payload::Reassign(it) => placement::reassign(context, it)?.encode(),
+        Payload::SkipRevisions(it) => mvcc::skip(context, it)?.encode(),
     })
 }
 
-fn run(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    command: Command,
-) -> Result<Answer, StoreFault> {
+fn run(context: &mut ApplyContext<'_, '_>, command: Command) -> Result<Answer, StoreFault> {
     if let Err(rule) = command.validate() {
         return Ok(Answer::Invalid(rule));
     }
+    let ApplyContext { rows, header, entry } = context;
     let index = entry.id.index.0;
     match command {
-        Command::CreateTopic(c) => create_topic(rows, header, index, c),
-        Command::DeleteTopic(c) => delete_topic(&mut ApplyContext { rows, header, entry }, &c),
-        Command::AssignPartition(c) => {
-            placement::assign(&mut ApplyContext { rows, header, entry }, c)
-        }
-        Command::SetTarget(c) => {
-            placement::set_target(&mut ApplyContext { rows, header, entry }, c)
-        }
-        Command::CompleteMove(c) => {
-            placement::complete(&mut ApplyContext { rows, header, entry }, &c)
-        }
-        Command::AbortMove(c) => placement::abort(&mut ApplyContext { rows, header, entry }, &c),
-        Command::AttachChild(c) => links::attach(&mut ApplyContext { rows, header, entry }, c, &[]),
-        Command::DetachChild(c) => links::detach(&mut ApplyContext { rows, header, entry }, &c),
+        Command::CreateTopic(c) => create_topic(context, c),
+        Command::DeleteTopic(c) => delete_topic(context, &c),
+        Command::AssignPartition(c) => placement::assign(context, c),
+        Command::SetTarget(c) => placement::set_target(context, c),
+        Command::CompleteMove(c) => placement::complete(context, &c),
+        Command::AbortMove(c) => placement::abort(context, &c),
+        Command::AttachChild(c) => links::attach(context, c, &[]),
+        Command::DetachChild(c) => links::detach(context, &c),
         Command::PutMember(c) => put_member(rows, index, c),
         Command::RegisterSession => session::register(rows, entry),
         Command::CloseSession { client } => session::close(rows, client),
@@ -158,53 +159,36 @@ fn run(
 
 /// Runs an assignment unless its owner is missing from the configuration that precedes the entry.
 fn assign_to_member(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
+    context: &mut ApplyContext<'_, '_>,
+    command: AssignToMember,
 ) -> Result<Answer, StoreFault> {
-    let Ok(command) = AssignToMember::open(envelope) else {
-        return Ok(rows.undecodable(Answer::Undecodable));
-    };
-    match command.check_member(&header.membership) {
-        Ok(()) => run(rows, header, entry, Command::AssignPartition(command.assign)),
+    match command.check_member(&context.header.membership) {
+        Ok(()) => run(context, Command::AssignPartition(command.assign)),
         Err(rule) => Ok(Answer::Invalid(rule)),
     }
 }
 
-fn create_topic(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    index: u64,
-    c: CreateTopic,
-) -> Result<Answer, StoreFault> {
+fn create_topic(context: &mut ApplyContext<'_, '_>, c: CreateTopic) -> Result<Answer, StoreFault> {
     let key = records::key(TableId::Topics, c.name.as_bytes());
-    if let Some(live) = rows.get::<Topic>(&key)? {
+    if let Some(live) = context.rows.get::<Topic>(&key)? {
         return Ok(Answer::TopicExists { incarnation: live.stamp.incarnation });
     }
-    let stamp = Stamp {
-        cluster: header.cluster,
-        epoch: header.state_epoch,
-        group: header.group,
-        kind: ResourceKind::Topic,
-        name: c.name,
-        incarnation: index,
-    };
+    let stamp = context.stamp(ResourceKind::Topic, c.name);
     let topic = Topic {
         stamp,
         partitions: c.partitions,
         retention_ms: c.retention_ms,
         created_at_ms: c.created_at_ms,
     };
-    rows.put(&key, &topic)?;
-    Ok(Answer::TopicCreated { incarnation: index })
+    context.rows.put(&key, &topic)?;
+    Ok(Answer::TopicCreated { incarnation: topic.stamp.incarnation })
 }
 
 /// The entry that is being applied, with the state that it changes.
-struct ApplyContext<'a, 'txn> {
-    rows: &'a mut Rows<'txn>,
-    header: &'a Header,
-    entry: &'a Entry,
+pub(crate) struct ApplyContext<'a, 'txn> {
+    pub(crate) rows: &'a mut Rows<'txn>,
+    pub(crate) header: &'a Header,
+    pub(crate) entry: &'a Entry,
 }
 
 impl ApplyContext<'_, '_> {

@@ -1,14 +1,16 @@
-//! Per-entry notes in the overlay: that an entry was [idle](crate::idle), or what its [effects](crate::effects) were.
+//! Per-entry notes, with which a watch reconstructs changes from the log long after they were applied. They are local
+//! to this replica, and are not part of the digest or of snapshots.
 //!
 //! A note is a row like any other until it is written to the file, where it goes to the table of its kind.
 
-use crate::effects::Effects;
+use crate::Effects;
 use crate::storage::notes::key;
 use crate::storage::overlay::Row;
 use holdfast_consensus::Index;
 
 /// What is recorded about one entry.
 pub(crate) enum Note {
+    /// Its command could have changed a key or a topic but did not, like a failed compare-and-set.
     Idle,
     Effects(Effects),
     /// The content of the [permanent](crate::storage::notes::PERMANENT) note.

@@ -10,12 +10,12 @@
 //! | `11` | position | an entry of the eviction queue, in log order | the digest of the key |
 
 use crate::answer::{Answer, Current};
-use crate::command::Envelope;
+use crate::apply::ApplyContext;
 use crate::notice::Notice;
 use crate::records::{self, Session, TableId};
 use crate::rows::Rows;
 use bytes::Bytes;
-use holdfast_command::{Command, Once, OnceAnswer, Ticket};
+use holdfast_command::{Once, OnceAnswer, Ticket};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Micros};
 
@@ -100,17 +100,13 @@ pub(crate) fn stored_response(
 }
 
 /// Executes the inner command with `run`, unless a response is already stored.
-pub(crate) fn apply<'txn>(
-    rows: &mut Rows<'txn>,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
-    run: impl FnOnce(&mut Rows<'txn>, Command) -> Result<Answer, StoreFault>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_, '_>,
+    once: &Once,
+    run: impl FnOnce(&mut ApplyContext<'_, '_>) -> Result<Answer, StoreFault>,
 ) -> Result<OnceAnswer, StoreFault> {
-    let Ok((once, command)) = Once::open(envelope) else {
-        return Ok(OnceAnswer::Done(rows.undecodable(Answer::Undecodable).encode()));
-    };
-    execute_once(rows, once.ticket, entry, |rows| {
-        let answer = without_large_values(run(rows, command)?);
+    execute_once(context, once.ticket, |context| {
+        let answer = without_large_values(run(context)?);
         let should_store = once.keeps_misses || !matches!(answer, Answer::CasMissed { .. });
         let answer = answer.encode();
         Ok((answer.clone(), should_store.then_some(answer)))
@@ -119,15 +115,14 @@ pub(crate) fn apply<'txn>(
 
 /// Like [`execute_once`], but always calls `run` if there is no ticket. `run` returns the response
 /// and whether to store it.
-pub(crate) fn execute_with_ticket<'txn>(
-    rows: &mut Rows<'txn>,
-    entry: &Entry,
+pub(crate) fn execute_with_ticket(
+    context: &mut ApplyContext<'_, '_>,
     ticket: Option<Ticket>,
-    run: impl FnOnce(&mut Rows<'txn>) -> Result<(Bytes, bool), StoreFault>,
+    run: impl FnOnce(&mut ApplyContext<'_, '_>) -> Result<(Bytes, bool), StoreFault>,
 ) -> Result<OnceAnswer, StoreFault> {
-    let Some(ticket) = ticket else { return Ok(OnceAnswer::Done(run(rows)?.0)) };
-    execute_once(rows, ticket, entry, |rows| {
-        let (answer, should_store) = run(rows)?;
+    let Some(ticket) = ticket else { return Ok(OnceAnswer::Done(run(context)?.0)) };
+    execute_once(context, ticket, |context| {
+        let (answer, should_store) = run(context)?;
         Ok((answer.clone(), should_store.then_some(answer)))
     })
 }
@@ -136,19 +131,19 @@ pub(crate) fn execute_with_ticket<'txn>(
 /// it to store, if any.
 ///
 /// Invariant: at most one command takes effect for a key while its response is stored.
-pub(crate) fn execute_once<'txn>(
-    rows: &mut Rows<'txn>,
+pub(crate) fn execute_once(
+    context: &mut ApplyContext<'_, '_>,
     ticket: Ticket,
-    entry: &Entry,
-    run: impl FnOnce(&mut Rows<'txn>) -> Result<(Bytes, Option<Bytes>), StoreFault>,
+    run: impl FnOnce(&mut ApplyContext<'_, '_>) -> Result<(Bytes, Option<Bytes>), StoreFault>,
 ) -> Result<OnceAnswer, StoreFault> {
+    let ApplyContext { rows, entry, .. } = context;
     if let Some(answer) = admit(rows, ticket, entry.time, ANSWERS_MAX)? {
         rows.notice = matches!(answer, OnceAnswer::Before { .. }).then_some(Notice::Duplicate);
         return Ok(answer);
     }
-    let (answer, stored) = run(rows)?;
+    let (answer, stored) = run(context)?;
     if let Some(stored) = stored {
-        store_response(rows, ticket, entry, stored)?;
+        store_response(context.rows, ticket, context.entry, stored)?;
     }
     Ok(OnceAnswer::Done(answer))
 }

@@ -1,7 +1,7 @@
 //! Reads the rows of one state as records, and checks them against its header.
 
+use crate::Effects;
 use crate::digest::record_hash;
-use crate::effects::Effects;
 use crate::header::{HEADER_KEY, Header};
 use crate::records::{Counts, Record, TableId};
 use crate::storage::notes::PERMANENT;

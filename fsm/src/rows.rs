@@ -1,7 +1,7 @@
 //! The records inside a transaction of the overlay, with the digest and counts kept up to date.
 
+use crate::Effects;
 use crate::digest::record_hash;
-use crate::effects::Effects;
 use crate::header::Header;
 use crate::mvcc::layout::{Change, ChangeId, Version, is_marker};
 use crate::mvcc::recorder::Recorder;
@@ -81,12 +81,6 @@ impl<'txn> Rows<'txn> {
             has_ttls: None,
             marker_growth: 0,
         }
-    }
-
-    /// Notes that the current entry cannot be decoded, and passes its response through.
-    pub(crate) fn undecodable<T>(&mut self, response: T) -> T {
-        self.notice = Some(Notice::Undecodable);
-        response
     }
 
     /// How often a key or topic was written or removed.

@@ -1,13 +1,12 @@
 //! Decides when a tombstone may be removed. The leader selects candidates by the same rule that
 //! every replica checks.
 
+use crate::apply::ApplyContext;
 use crate::header::Header;
 use crate::records::{self, KvValue, TableId, Tombstone, tombstone_key};
-use crate::rows::Rows;
-use holdfast_command::command::Envelope;
 use holdfast_command::reap::{self, PATIENCE_MS, Reap, ReapAnswer};
 use holdfast_consensus::fault::StoreFault;
-use holdfast_consensus::{Entry, Index, Micros};
+use holdfast_consensus::{Index, Micros};
 
 /// The inputs of that decision at one entry.
 pub(crate) struct Horizon {
@@ -43,14 +42,10 @@ impl Horizon {
 /// Removes those of the listed tombstones that are still eligible at this entry. A member may have
 /// joined since the leader selected them.
 pub(crate) fn reap(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
+    context: &mut ApplyContext<'_, '_>,
+    command: &Reap,
 ) -> Result<ReapAnswer, StoreFault> {
-    let Ok(command) = Reap::open(envelope) else {
-        return Ok(rows.undecodable(ReapAnswer::Undecodable));
-    };
+    let ApplyContext { rows, header, entry } = context;
     let horizon = Horizon::read(header, (command.keep_ms, entry.time), |key| rows.get(key))?;
     let mut removed = 0;
     for stamp in &command.stamps {

@@ -9,6 +9,7 @@ mod common;
 mod compaction;
 mod conformance;
 mod crash;
+mod entry_types;
 mod explain;
 mod file_access;
 mod full;

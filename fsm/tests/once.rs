@@ -99,7 +99,7 @@ fn malformed_or_disallowed_inner_command_is_rejected() {
         assert_eq!(OnceAnswer::decode(&replies[0].1).unwrap(), undecodable);
     }
     for cut in 19..valid.len() {
-        assert!(Once::open(&Envelope::open(&valid[..cut]).unwrap()).is_err(), "cut at {cut}");
+        assert!(Envelope::open(&valid[..cut]).unwrap().decode().is_err(), "cut at {cut}");
     }
     assert_eq!(Envelope::open(&valid).unwrap().kind, kind::ONCE);
 }

@@ -123,7 +123,7 @@ fn transaction_beyond_a_limit_changes_nothing() {
     for malformed in [complete.slice(..complete.len() - 1), in_session.into()] {
         let envelope = Envelope::open(&malformed).unwrap();
         assert_eq!(envelope.kind, kind::TRANSACTION);
-        assert!(Transaction::open(&envelope).is_err());
+        assert!(envelope.decode().is_err());
     }
     let cut = apply_at(&mut machine, 6000, complete.slice(..complete.len() - 1));
     assert_eq!(done(&cut), TransactionAnswer::Undecodable);

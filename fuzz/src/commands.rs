@@ -15,16 +15,9 @@ use holdfast_consensus::traits::{SnapshotSink, SnapshotSource, StateMachine};
 use holdfast_consensus::{
     Body, ClusterId, Entries, Entry, Index, LogId, MemberId, Membership, Micros,
 };
-use holdfast_fsm::checked::CheckedCommand;
 use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
 use holdfast_fsm::view::{Cache, Family, LIST_MAX, Position};
-use holdfast_fsm::{Metastore, ReadError, StoreOptions, View};
-use holdfast_fsm::{
-    assign::{AssignToMember, Reassign},
-    child::CreateChild,
-    mvcc::{MvccCommand, SkipRevisions},
-    streams::StreamRequest,
-};
+use holdfast_fsm::{Metastore, Payload, ReadError, StoreOptions, View};
 use holdfast_log::MemDisk;
 
 type Machine = Metastore<MemDisk>;
@@ -79,29 +72,28 @@ pub fn entries(mut data: &[u8]) -> Vec<(u8, Entry)> {
     all
 }
 
-/// Decodes and encodes a command of a type after [`kind::STREAM`].
+/// Decodes and encodes a command.
 fn encode_again(command: &[u8]) -> Option<Bytes> {
     let envelope = Envelope::open(command).ok().filter(|it| it.session.is_none())?;
     let request = envelope.request?;
-    let again = match envelope.kind {
-        kind::REASSIGN => Reassign::open(&envelope).ok()?.encode(request),
-        kind::ASSIGN_TO_MEMBER => AssignToMember::open(&envelope).ok()?.encode(request),
-        kind::CREATE_CHILD => {
-            let (ticket, child) = CreateChild::open(&envelope).ok()?;
-            child.encode(ticket, request)
+    let again = match envelope.decode().ok()? {
+        Payload::Command(it) => it.encode_unique(None, request),
+        Payload::Once(it, _) => it.encode(request),
+        Payload::Transaction(ticket, it) => it.encode(ticket, request),
+        Payload::Expire(it) => it.encode(request),
+        Payload::Topic(ticket, it)
+            if it.needs_own_type() || envelope.kind == kind::CREATE_CHILD =>
+        {
+            it.encode(ticket, request)
         }
-        kind::CHECKED_TOPIC => {
-            let (ticket, checked) = CheckedCommand::open(&envelope).ok()?;
-            // A command that uses nothing new is encoded as an older type.
-            Some(checked).filter(|it| *it != it.operation.clone().into())?.encode(ticket, request)
-        }
-        kind::MVCC => MvccCommand::open(&envelope).ok()?.encode(request),
-        kind::SKIP_REVISIONS => SkipRevisions::open(&envelope).ok()?.encode(request),
-        kind::STREAM_SETTING => {
-            let (ticket, stream) = StreamRequest::open(&envelope).ok()?;
-            stream.encode(ticket, request)
-        }
-        _ => return None,
+        // A command that uses nothing new is encoded as an older type.
+        Payload::Topic(..) => return None,
+        Payload::Reap(it) => it.encode(request),
+        Payload::Stream(ticket, it) => it.encode(ticket, request),
+        Payload::AssignToMember(it) => it.encode(request),
+        Payload::Mvcc(it) => it.encode(request),
+        Payload::Reassign(it) => it.encode(request),
+        Payload::SkipRevisions(it) => it.encode(request),
     };
     Some(again.expect("a decoded value fits the limits"))
 }

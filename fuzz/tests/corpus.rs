@@ -73,7 +73,7 @@ fn value_corpus_passes() {
 #[test]
 fn command_seeds_cover_every_entry_type() {
     use holdfast_fsm::command::{Envelope, kind};
-    let mut missing = [&kind::KNOWN[..], kind::LATER].concat();
+    let mut missing = Vec::from_iter(kind::all());
     for (_, seed) in holdfast_fuzz::commands::seeds() {
         for (_, entry) in holdfast_fuzz::commands::entries(&seed) {
             let holdfast_consensus::Body::Command(command) = &entry.body else { continue };

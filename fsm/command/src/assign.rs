@@ -4,7 +4,7 @@
 //! before they commit. [`Command::AssignPartition`](crate::Command::AssignPartition) cannot check
 //! that, because existing logs must replay to the same state.
 
-use crate::command::{AssignPartition, Envelope, SetTarget, encode_envelope, kind};
+use crate::command::{AssignPartition, SetTarget, encode_envelope, kind};
 use crate::rules::Rule;
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
@@ -47,14 +47,6 @@ impl AssignToMember {
             &codec::encode(WHAT, self)?,
         ))
     }
-
-    /// Decodes the payload of an envelope of type [`kind::ASSIGN_TO_MEMBER`].
-    ///
-    /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        codec::decode(WHAT, envelope.payload())
-    }
 }
 
 /// Payload of an entry of type [`kind::REASSIGN`]. The response is `Answer::MoveCompleted` with the resulting placement,
@@ -73,10 +65,5 @@ impl Reassign {
     pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
         let payload = codec::encode("reassignment", self)?;
         Ok(encode_envelope(kind::REASSIGN, None, Some(request), &payload))
-    }
-
-    /// As [`AssignToMember::open`].
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        codec::decode("reassignment", envelope.payload())
     }
 }

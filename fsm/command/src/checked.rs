@@ -6,7 +6,7 @@
 
 use crate::answer::{Answer, Current};
 use crate::child::CreateChild;
-use crate::command::{AttachChild, Command, Envelope, encode_envelope, kind};
+use crate::command::{AttachChild, Command, encode_envelope, kind};
 use crate::once::Ticket;
 use crate::policy::PolicyChange;
 use crate::topics::{TopicCommand, TopicRule};
@@ -64,14 +64,11 @@ impl From<TopicOperation> for CheckedCommand {
 }
 
 impl CheckedCommand {
-    /// The entry types that [`CheckedCommand::open`] decodes.
-    pub const KINDS: [u16; 5] = [
-        kind::ALTER_TOPIC,
-        kind::ADD_SCHEMA,
-        kind::CREATE_WHOLE_TOPIC,
-        kind::CREATE_CHILD,
-        kind::CHECKED_TOPIC,
-    ];
+    /// True if it has a policy or checked topics, which the entry type of its operation cannot express.
+    #[must_use]
+    pub fn needs_own_type(&self) -> bool {
+        self.policy != PolicyChange::default() || !self.checked.is_empty()
+    }
 
     /// Checks the limits that do not depend on the state.
     ///
@@ -93,7 +90,7 @@ impl CheckedCommand {
     /// # Errors
     /// If the entry exceeds the codec's limits.
     pub fn encode(&self, ticket: Option<Ticket>, request: u128) -> Result<Bytes, CodecError> {
-        if self.policy != PolicyChange::default() || !self.checked.is_empty() {
+        if self.needs_own_type() {
             let payload = codec::encode(WHAT, &(ticket, self))?;
             return Ok(encode_envelope(kind::CHECKED_TOPIC, None, Some(request), &payload));
         }
@@ -101,20 +98,6 @@ impl CheckedCommand {
             TopicOperation::Topic(c) => c.encode(ticket, request),
             TopicOperation::Child(c) => c.encode(ticket, request),
             TopicOperation::Link(c) => Command::AttachChild(c.clone()).encode_unique(None, request),
-        }
-    }
-
-    /// Decodes the payload of an envelope of one of [`CheckedCommand::KINDS`].
-    ///
-    /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
-        match envelope.kind {
-            kind::CHECKED_TOPIC => codec::decode(WHAT, envelope.payload()),
-            kind::CREATE_CHILD => CreateChild::open(envelope)
-                .map(|(ticket, c)| (ticket, TopicOperation::Child(c).into())),
-            _ => TopicCommand::open(envelope)
-                .map(|(ticket, c)| (ticket, TopicOperation::Topic(c).into())),
         }
     }
 }

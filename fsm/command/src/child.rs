@@ -1,7 +1,7 @@
 //! Creates a topic and its link to a parent in one entry, so that no placement pass can see the
 //! topic without the link.
 
-use crate::command::{Envelope, encode_envelope, kind};
+use crate::command::{encode_envelope, kind};
 use crate::once::Ticket;
 use crate::rules;
 use crate::topics::{CreateWhole, TopicRule};
@@ -48,13 +48,5 @@ impl CreateChild {
     pub fn encode(&self, ticket: Option<Ticket>, request: u128) -> Result<Bytes, CodecError> {
         let payload = codec::encode(WHAT, &(ticket, self))?;
         Ok(encode_envelope(kind::CREATE_CHILD, None, Some(request), &payload))
-    }
-
-    /// Decodes the payload of an envelope of type [`kind::CREATE_CHILD`].
-    ///
-    /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
-        codec::decode(WHAT, envelope.payload())
     }
 }

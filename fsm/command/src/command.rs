@@ -39,6 +39,7 @@
 
 mod placement;
 
+use crate::payload::{Format, Payload};
 use crate::rules::{self, Rule};
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_consensus::MemberId;
@@ -113,49 +114,20 @@ pub mod kind {
     /// Continue the revisions of etcd's API above a number ([`SkipRevisions`](crate::mvcc::SkipRevisions)).
     pub const SKIP_REVISIONS: u16 = 1027;
 
-    /// Every type that a [`Command`](super::Command) has, in order.
-    pub const KNOWN: [u16; 14] = [
-        CREATE_TOPIC,
-        DELETE_TOPIC,
-        ASSIGN_PARTITION,
-        PUT_MEMBER,
-        ATTACH_CHILD,
-        DETACH_CHILD,
-        SET_TARGET,
-        COMPLETE_MOVE,
-        ABORT_MOVE,
-        REGISTER_SESSION,
-        CLOSE_SESSION,
-        KV_PUT,
-        KV_CAS,
-        KV_DELETE,
-    ];
-    /// Every other type, in order. Each has a payload of its own.
-    pub const LATER: &[u16] = &[
-        ONCE,
-        TRANSACTION,
-        EXPIRE,
-        ALTER_TOPIC,
-        ADD_SCHEMA,
-        CREATE_WHOLE_TOPIC,
-        REAP,
-        STREAM,
-        ASSIGN_TO_MEMBER,
-        CREATE_CHILD,
-        MVCC,
-        CHECKED_TOPIC,
-        STREAM_SETTING,
-        REASSIGN,
-        SKIP_REVISIONS,
-    ];
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
     ///
     /// Only the metadata group waits until every member supports a type. So a new type for streams must be written
     /// there first.
     pub const NEWEST: u16 = SKIP_REVISIONS;
+
+    /// Every type that this build decodes, in order.
+    pub fn all() -> impl Iterator<Item = u16> {
+        (0..=u16::MAX).filter(|kind| super::Format::of(*kind).is_some())
+    }
 }
 
+pub(crate) const WHAT: &str = "command";
 const FLAG_SESSION: u8 = 1;
 /// A request id follows, after the session if there is one.
 const FLAG_REQUEST: u8 = 2;
@@ -340,7 +312,6 @@ impl Command {
         session: Option<SessionRef>,
         request: Option<u128>,
     ) -> Result<Bytes, CodecError> {
-        const WHAT: &str = "command";
         let payload = match self {
             Self::CreateTopic(c) => codec::encode(WHAT, c)?,
             Self::DeleteTopic(c) => codec::encode(WHAT, c)?,
@@ -394,15 +365,17 @@ impl PutMember {
 }
 
 /// The envelope of a command, its payload still encoded.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+#[derive(Copy, Clone, Debug)]
 pub struct Envelope<'a> {
-    /// The entry type; one of [`kind::KNOWN`] or [`kind::LATER`].
+    /// The entry type; one of [`kind::all`].
     pub kind: u16,
     /// The session that the command belongs to, if any.
     pub session: Option<SessionRef>,
     /// The request id that makes the bytes unique, if any.
     pub request: Option<u128>,
-    payload: &'a [u8],
+    /// The bytes that [`Envelope::decode`] reads.
+    pub payload: &'a [u8],
+    format: Format,
 }
 
 /// Why an envelope could not be opened.
@@ -426,9 +399,7 @@ impl<'a> Envelope<'a> {
     pub fn open(bytes: &'a [u8]) -> Result<Self, EnvelopeFault> {
         let (kind, rest) = bytes.split_first_chunk::<2>().ok_or(EnvelopeFault::Malformed)?;
         let kind = u16::from_le_bytes(*kind);
-        if !kind::KNOWN.contains(&kind) && !kind::LATER.contains(&kind) {
-            return Err(EnvelopeFault::Unknown { kind });
-        }
+        let format = Format::of(kind).ok_or(EnvelopeFault::Unknown { kind })?;
         let (flags, mut payload) = rest.split_first().ok_or(EnvelopeFault::Malformed)?;
         if flags & !(FLAG_SESSION | FLAG_REQUEST) != 0 {
             return Err(EnvelopeFault::Malformed);
@@ -443,51 +414,33 @@ impl<'a> Envelope<'a> {
         if flags & FLAG_REQUEST != 0 {
             request = Some(u128::from_le_bytes(take(&mut payload)?));
         }
-        Ok(Self { kind, session, request, payload })
-    }
-
-    /// The encoded payload, for entry types that are not variants of [`Command`].
-    pub(crate) const fn payload(&self) -> &'a [u8] {
-        self.payload
+        Ok(Self { kind, session, request, payload, format })
     }
 
     /// Decodes the payload.
     ///
     /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response. Also for
-    /// the types in [`kind::LATER`].
-    pub fn command(&self) -> Result<Command, CodecError> {
-        const WHAT: &str = "command";
-        let payload = self.payload;
-        Ok(match self.kind {
-            kind::CREATE_TOPIC => Command::CreateTopic(codec::decode(WHAT, payload)?),
-            kind::DELETE_TOPIC => Command::DeleteTopic(codec::decode(WHAT, payload)?),
-            kind::PUT_MEMBER => Command::PutMember(codec::decode(WHAT, payload)?),
-            kind::REGISTER_SESSION => {
-                codec::decode::<()>(WHAT, payload)?;
-                Command::RegisterSession
+    /// [`CodecError`]. It is the same on every replica, so the entry gets [`Envelope::undecodable_response`].
+    pub fn decode(&self) -> Result<Payload, CodecError> {
+        (self.format.decode)(self)
+    }
+
+    /// The response to an entry of this type whose payload cannot be decoded.
+    #[must_use]
+    pub fn undecodable_response(&self) -> Bytes {
+        self.format.response.undecodable()
+    }
+}
+
+impl From<EnvelopeFault> for CodecError {
+    fn from(fault: EnvelopeFault) -> Self {
+        let why = match fault {
+            EnvelopeFault::Unknown { kind } => format!("type {kind} is unknown"),
+            EnvelopeFault::Malformed => {
+                "the envelope is truncated or has an unknown flag".to_owned()
             }
-            kind::CLOSE_SESSION => Command::CloseSession { client: codec::decode(WHAT, payload)? },
-            kind::KV_PUT => {
-                let (key, value) = codec::decode(WHAT, payload)?;
-                Command::KvPut { key, value }
-            }
-            kind::KV_CAS => {
-                let (key, expected, value) = codec::decode(WHAT, payload)?;
-                Command::KvCas { key, expected, value }
-            }
-            kind::KV_DELETE => Command::KvDelete { key: codec::decode(WHAT, payload)? },
-            kind::ASSIGN_PARTITION => Command::AssignPartition(codec::decode(WHAT, payload)?),
-            kind::ATTACH_CHILD => Command::AttachChild(codec::decode(WHAT, payload)?),
-            kind::DETACH_CHILD => Command::DetachChild(codec::decode(WHAT, payload)?),
-            kind::SET_TARGET => Command::SetTarget(codec::decode(WHAT, payload)?),
-            kind::COMPLETE_MOVE => Command::CompleteMove(codec::decode(WHAT, payload)?),
-            kind::ABORT_MOVE => Command::AbortMove(codec::decode(WHAT, payload)?),
-            later => {
-                let why = format!("type {later} has a payload of its own");
-                return Err(CodecError::Malformed { what: WHAT, why });
-            }
-        })
+        };
+        Self::Malformed { what: WHAT, why }
     }
 }
 
@@ -517,22 +470,17 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], EnvelopeFault> {
     Ok(*head)
 }
 
-/// Decodes the envelope and the payload of a command, for forensics and tests.
+/// Reverses [`Command::encode`].
 ///
 /// # Errors
-/// [`CodecError`] if either cannot be decoded.
+/// [`CodecError`] if the bytes cannot be decoded, or have a type that is not a [`Command`].
 pub fn decode(bytes: &[u8]) -> Result<(Option<SessionRef>, Command), CodecError> {
-    const WHAT: &str = "command";
-    let envelope = Envelope::open(bytes).map_err(|fault| CodecError::Malformed {
-        what: WHAT,
-        why: match fault {
-            EnvelopeFault::Unknown { kind } => format!("type {kind} is unknown"),
-            EnvelopeFault::Malformed => {
-                "the envelope is truncated or has an unknown flag".to_owned()
-            }
-        },
-    })?;
-    Ok((envelope.session, envelope.command()?))
+    let envelope = Envelope::open(bytes)?;
+    let Payload::Command(command) = envelope.decode()? else {
+        let why = format!("type {} has a payload of its own", envelope.kind);
+        return Err(CodecError::Malformed { what: WHAT, why });
+    };
+    Ok((envelope.session, command))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Key expiry. The leader lists the expired keys, and each replica checks that they are still
 //! expired.
 
-use crate::command::{Envelope, encode_envelope, kind};
+use crate::command::{encode_envelope, kind};
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -35,20 +35,6 @@ impl Expire {
     /// As [`Command::encode`](crate::Command::encode).
     pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
         Ok(encode_envelope(kind::EXPIRE, None, Some(request), &codec::encode(WHAT, self)?))
-    }
-
-    /// Decodes the payload of an envelope of type [`kind::EXPIRE`].
-    ///
-    /// # Errors
-    /// [`CodecError`], also for too many keys; it is the same on every replica, so it is returned
-    /// as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        let expire: Self = codec::decode(WHAT, envelope.payload())?;
-        if expire.keys.len() > EXPIRED_MAX {
-            let why = format!("it names {} keys, at most {EXPIRED_MAX}", expire.keys.len());
-            return Err(CodecError::Malformed { what: WHAT, why });
-        }
-        Ok(expire)
     }
 }
 

@@ -30,11 +30,13 @@ pub mod assign;
 pub mod checked;
 pub mod child;
 pub mod command;
+mod effects;
 pub mod expire;
 pub mod levels;
 #[doc(hidden)]
 pub mod mvcc;
 pub mod once;
+mod payload;
 pub mod policy;
 pub mod reap;
 pub mod rules;
@@ -44,7 +46,9 @@ pub mod transaction;
 
 pub use answer::{Answer, Current};
 pub use command::{Command, CreateTopic, DeleteTopic, PutMember, SessionRef};
+pub use effects::Effects;
 pub use expire::{Expire, ExpireAnswer, Expired};
 pub use once::{Once, OnceAnswer, Ticket};
+pub use payload::{Change, Changes, Payload};
 pub use rules::Rule;
 pub use transaction::{Compare, Operation, Transaction, TransactionAnswer, TransactionRule};

@@ -18,7 +18,7 @@ pub use txn::{
     Comparison, Delete, KeyRange, Op, Operand, Put, Range, RangeEnd, Relation, Select, SortBy, Txn,
 };
 
-use crate::command::{Envelope, encode_envelope, kind};
+use crate::command::{encode_envelope, kind};
 use bytes::Bytes;
 use holdfast_consensus::Micros;
 use holdfast_consensus::codec::{self, CodecError};
@@ -120,16 +120,6 @@ impl MvccCommand {
         Ok(encode_envelope(kind::MVCC, None, Some(request), &codec::encode(WHAT, self)?))
     }
 
-    /// Decodes the payload of an envelope of type [`kind::MVCC`]. A session is not allowed, because it would store the
-    /// response, which can be larger than any row.
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        if envelope.session.is_some() {
-            let why = "it cannot be part of a session".to_owned();
-            return Err(CodecError::Malformed { what: WHAT, why });
-        }
-        codec::decode(WHAT, envelope.payload())
-    }
-
     /// Checks the limits that do not depend on the state.
     pub fn validate(&self) -> Result<(), Rejection> {
         match self {
@@ -140,27 +130,4 @@ impl MvccCommand {
             _ => Ok(()),
         }
     }
-
-    /// True if it creates no key, value or lease, whichever branch is taken. A cluster with a full disk accepts no other
-    /// command.
-    #[must_use]
-    pub fn adds_no_data(&self) -> bool {
-        match self {
-            Self::Enable | Self::Grant { .. } => false,
-            Self::Txn(txn) => !has_put(txn),
-            Self::Renew(_)
-            | Self::Revoke { .. }
-            | Self::Expire(_)
-            | Self::Compact(_)
-            | Self::Trim(_) => true,
-        }
-    }
-}
-
-fn has_put(txn: &Txn) -> bool {
-    txn.ops().any(|op| match op {
-        Op::Put(_) => true,
-        Op::Txn(nested) => has_put(nested),
-        Op::Delete(_) | Op::Range(_) => false,
-    })
 }

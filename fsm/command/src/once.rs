@@ -5,7 +5,7 @@
 //! For occasional requests without a session, the key identifies the request and its first response
 //! is stored under it.
 
-use crate::command::{Command, Envelope, encode_envelope, kind};
+use crate::command::{self, Command, Envelope, encode_envelope, kind};
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -59,23 +59,16 @@ impl Once {
         Ok(encode_envelope(kind::ONCE, None, Some(request), &codec::encode(WHAT, self)?))
     }
 
-    /// Decodes the payload of an envelope of type [`kind::ONCE`], and the command in it.
-    ///
-    /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<(Self, Command), CodecError> {
-        let once: Self = codec::decode(WHAT, envelope.payload())?;
-        let command = Envelope::open(&once.command)
-            .ok()
-            .filter(|inner| {
-                ALLOWED.contains(&inner.kind) && inner.session.is_none() && inner.request.is_none()
-            })
-            .ok_or_else(|| CodecError::Malformed {
-                what: WHAT,
-                why: "the inner command does not support exactly-once execution".to_owned(),
-            })?
-            .command()?;
-        Ok((once, command))
+    /// Decodes the command in it.
+    pub(crate) fn command(&self) -> Result<Command, CodecError> {
+        let is_allowed = |inner: &Envelope<'_>| {
+            ALLOWED.contains(&inner.kind) && inner.session.is_none() && inner.request.is_none()
+        };
+        if !Envelope::open(&self.command).is_ok_and(|inner| is_allowed(&inner)) {
+            let why = "the inner command does not support exactly-once execution".to_owned();
+            return Err(CodecError::Malformed { what: WHAT, why });
+        }
+        Ok(command::decode(&self.command)?.1)
     }
 }
 

@@ -5,7 +5,7 @@
 //! could have deleted. A tombstone therefore stays until every member has [reported](report) that
 //! nothing on its disk depends on it.
 
-use crate::command::{Command, Envelope, encode_envelope, kind};
+use crate::command::{Command, encode_envelope, kind};
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
 use holdfast_consensus::{Index, MemberId};
@@ -56,22 +56,6 @@ impl Reap {
     /// As [`Command::encode`].
     pub fn encode(&self, request: u128) -> Result<Bytes, CodecError> {
         Ok(encode_envelope(kind::REAP, None, Some(request), &codec::encode(WHAT, self)?))
-    }
-
-    /// Decodes the payload of an envelope of type [`kind::REAP`].
-    ///
-    /// # Errors
-    /// [`CodecError`], also for too many tombstones; it is the same on every replica, so it is
-    /// returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        let reap: Self = codec::decode(WHAT, envelope.payload())?;
-        match reap.stamps.len() {
-            0..=REAPED_MAX => Ok(reap),
-            count => {
-                let why = format!("it names {count} tombstones, at most {REAPED_MAX}");
-                Err(CodecError::Malformed { what: WHAT, why })
-            }
-        }
     }
 }
 

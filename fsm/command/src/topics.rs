@@ -6,7 +6,7 @@
 
 mod rules;
 
-use crate::command::{CreateTopic, Envelope, encode_envelope, kind};
+use crate::command::{CreateTopic, encode_envelope, kind};
 use crate::once::Ticket;
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
@@ -166,32 +166,6 @@ impl TopicCommand {
             Self::Create(c) => codec::encode(WHAT, &(ticket, c))?,
         };
         Ok(encode_envelope(self.kind(), None, Some(request), &payload))
-    }
-
-    /// Decodes the payload of an envelope that holds one of these commands.
-    ///
-    /// # Errors
-    /// [`CodecError`]; it is the same on every replica, so it is returned as a response.
-    pub fn open(envelope: &Envelope<'_>) -> Result<(Option<Ticket>, Self), CodecError> {
-        let payload = envelope.payload();
-        Ok(match envelope.kind {
-            kind::ALTER_TOPIC => {
-                let (ticket, command) = codec::decode(WHAT, payload)?;
-                (ticket, Self::Alter(command))
-            }
-            kind::ADD_SCHEMA => {
-                let (ticket, command) = codec::decode(WHAT, payload)?;
-                (ticket, Self::AddSchema(command))
-            }
-            kind::CREATE_WHOLE_TOPIC => {
-                let (ticket, command) = codec::decode(WHAT, payload)?;
-                (ticket, Self::Create(command))
-            }
-            other => {
-                let why = format!("type {other} is not a topic command");
-                return Err(CodecError::Malformed { what: WHAT, why });
-            }
-        })
     }
 }
 

@@ -6,11 +6,11 @@
 
 use super::{ApplyContext, child, links, topics};
 use crate::answer::Answer;
-use crate::command::{Envelope, kind};
+use crate::command::kind;
 use crate::once;
 use crate::records::{self, Link, TableId, Topic};
 use bytes::Bytes;
-use holdfast_command::OnceAnswer;
+use holdfast_command::Ticket;
 use holdfast_command::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_command::policy::TopicPolicy;
 use holdfast_command::topics::{TopicAnswer, TopicCommand, TopicRule};
@@ -20,46 +20,46 @@ use std::collections::BTreeSet;
 /// Executes a [`CheckedCommand`], at most once per ticket.
 pub(super) fn apply(
     context: &mut ApplyContext<'_, '_>,
-    envelope: &Envelope<'_>,
+    ticket: Option<Ticket>,
+    command: CheckedCommand,
 ) -> Result<Bytes, StoreFault> {
-    let Ok((ticket, command)) = CheckedCommand::open(envelope) else {
-        let answer = context.rows.undecodable(TopicAnswer::Undecodable);
-        return Ok(OnceAnswer::Done(answer.encode()).encode());
-    };
-    let (valid, header, entry) = (command.validate(), context.header, context.entry);
+    let valid = command.validate();
     let CheckedCommand { operation, policy, checked } = command;
-    let once = |rows, run: &dyn Fn(&mut ApplyContext<'_, '_>) -> Result<_, StoreFault>| {
-        let answer = once::execute_with_ticket(rows, entry, ticket, |rows| {
-            let answer = match valid {
-                Ok(()) => run(&mut ApplyContext { rows, header, entry })?,
-                Err(rule) => TopicAnswer::Invalid(rule),
-            };
-            // Do not store failures. The proposer reads the topic again and retries with the same
-            // ticket.
-            Ok((answer.encode(), answer.is_done()))
-        });
-        Ok(answer?.encode())
-    };
     match (operation, valid) {
         (TopicOperation::Link(_), Err(TopicRule::Topic(rule))) => {
             Ok(Answer::Invalid(rule).encode())
         }
         (TopicOperation::Link(c), _) => Ok(links::attach(context, c, &checked)?.encode()),
-        (TopicOperation::Topic(c), _) => once(context.rows, &|context| {
+        (_, Err(rule)) => run_once(context, ticket, |_| Ok(TopicAnswer::Invalid(rule))),
+        (TopicOperation::Topic(c), Ok(())) => run_once(context, ticket, |context| {
             let groups = compared(context, &c)?;
-            match is_checked(context, &checked, &groups, false)? {
-                true => topics::run(context, c.clone(), policy),
-                false => Ok(TopicAnswer::Unchecked),
+            if !is_checked(context, &checked, &groups, false)? {
+                return Ok(TopicAnswer::Unchecked);
             }
+            topics::run(context, c, policy)
         }),
-        (TopicOperation::Child(c), _) => once(context.rows, &|context| {
+        (TopicOperation::Child(c), Ok(())) => run_once(context, ticket, |context| {
             let is_required = TopicPolicy::default().changed(policy).checks_schemas();
-            match is_checked(context, &checked, &[vec![c.parent.clone()]], is_required)? {
-                true => child::create(context, c.clone(), policy),
-                false => Ok(TopicAnswer::Unchecked),
+            if !is_checked(context, &checked, &[vec![c.parent.clone()]], is_required)? {
+                return Ok(TopicAnswer::Unchecked);
             }
+            child::create(context, c, policy)
         }),
     }
+}
+
+fn run_once(
+    context: &mut ApplyContext<'_, '_>,
+    ticket: Option<Ticket>,
+    run: impl FnOnce(&mut ApplyContext<'_, '_>) -> Result<TopicAnswer, StoreFault>,
+) -> Result<Bytes, StoreFault> {
+    let answer = once::execute_with_ticket(context, ticket, |context| {
+        let answer = run(context)?;
+        // Do not store failures. The proposer reads the topic again and retries with the same
+        // ticket.
+        Ok((answer.encode(), answer.is_done()))
+    })?;
+    Ok(answer.encode())
 }
 
 /// The groups of topics whose schemas a new version is compared with: its topic, and the two topics

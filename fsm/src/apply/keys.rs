@@ -1,8 +1,9 @@
 //! Keys, and transactions over them. [`put`] and [`delete`] also maintain a key's [time to live](ttl) and its
 //! [history](recorder).
 
+use super::ApplyContext;
+use crate::Effects;
 use crate::answer::{Answer, CURRENT_VALUE_MAX, Current};
-use crate::effects::Effects;
 use crate::header::Header;
 use crate::mvcc::recorder;
 use crate::once;
@@ -11,8 +12,7 @@ use crate::rows::Rows;
 use crate::rules::Rule;
 use crate::ttl;
 use bytes::Bytes;
-use holdfast_command::command::Envelope;
-use holdfast_command::transaction::{BYTES_MAX, Outcome};
+use holdfast_command::transaction::{BYTES_MAX, IdempotencyTicket, Outcome};
 use holdfast_command::{
     Compare, Expire, ExpireAnswer, OnceAnswer, Operation, Transaction, TransactionAnswer,
     TransactionRule,
@@ -86,16 +86,12 @@ fn describe(current: Option<Bytes>) -> Current {
 
 /// Deletes those of the listed keys that have expired at the log time of this entry.
 pub(super) fn expire(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
+    context: &mut ApplyContext<'_, '_>,
+    command: &Expire,
 ) -> Result<ExpireAnswer, StoreFault> {
-    let Ok(Expire { keys }) = Expire::open(envelope) else {
-        return Ok(rows.undecodable(ExpireAnswer::Undecodable));
-    };
+    let ApplyContext { rows, header, entry } = context;
     let mut effects = Effects::new(true);
-    for listed in &keys {
+    for listed in &command.keys {
         let is_unmodified =
             get(rows, &listed.key)?.is_some_and(|row| row.modified == listed.modified);
         let expires_at = ttl::get(rows, &listed.key)?;
@@ -110,19 +106,15 @@ pub(super) fn expire(
 
 /// Executes a transaction, unless a response is already stored for its idempotency key.
 pub(super) fn transact(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
+    context: &mut ApplyContext<'_, '_>,
+    idempotency: Option<IdempotencyTicket>,
+    transaction: Transaction,
 ) -> Result<OnceAnswer, StoreFault> {
-    let Ok((idempotency, transaction)) = Transaction::open(envelope) else {
-        return Ok(OnceAnswer::Done(rows.undecodable(TransactionAnswer::Undecodable).encode()));
-    };
     let Some(idempotency) = idempotency else {
-        return Ok(OnceAnswer::Done(run(rows, header, entry, transaction)?.encode()));
+        return Ok(OnceAnswer::Done(run(context, transaction)?.encode()));
     };
-    once::execute_once(rows, idempotency.ticket, entry, |rows| {
-        let answer = run(rows, header, entry, transaction)?;
+    once::execute_once(context, idempotency.ticket, |context| {
+        let answer = run(context, transaction)?;
         let missed = matches!(answer, TransactionAnswer::Done { held: false, .. });
         let should_store = idempotency.keeps_misses || !missed;
         Ok((answer.encode(), should_store.then(|| without_large_values(answer).encode())))
@@ -130,11 +122,10 @@ pub(super) fn transact(
 }
 
 fn run(
-    rows: &mut Rows<'_>,
-    header: &Header,
-    entry: &Entry,
+    context: &mut ApplyContext<'_, '_>,
     transaction: Transaction,
 ) -> Result<TransactionAnswer, StoreFault> {
+    let ApplyContext { rows, header, entry } = context;
     if let Err(rule) = transaction.validate() {
         return Ok(TransactionAnswer::Invalid(rule));
     }

@@ -1,7 +1,6 @@
 //! The commands for revision history and leases.
 
 use super::{ApplyContext, keys};
-use crate::command::Envelope;
 use crate::mvcc::{
     self, Abort, Lease, LeaseId, MvccAnswer, MvccCommand, ReadLimits, Rejection, SkipRevisions,
     Txn, TxnResult, Write, recorder, trim,
@@ -11,21 +10,15 @@ use holdfast_consensus::fault::StoreFault;
 
 pub(super) fn apply(
     context: &mut ApplyContext<'_, '_>,
-    envelope: &Envelope<'_>,
+    command: MvccCommand,
 ) -> Result<MvccAnswer, StoreFault> {
-    let Ok(command) = MvccCommand::open(envelope) else {
-        return Ok(context.rows.undecodable(MvccAnswer::Rejected(Rejection::Undecodable)));
-    };
     Ok(Abort::split(run(context, command))?.unwrap_or_else(MvccAnswer::Rejected))
 }
 
 pub(super) fn skip(
     context: &mut ApplyContext<'_, '_>,
-    envelope: &Envelope<'_>,
+    command: SkipRevisions,
 ) -> Result<MvccAnswer, StoreFault> {
-    let Ok(command) = SkipRevisions::open(envelope) else {
-        return Ok(context.rows.undecodable(MvccAnswer::Rejected(Rejection::Undecodable)));
-    };
     let revision = context.entry.id.index.0;
     let skipped = Abort::split(recorder::skip(context.rows, revision, command))?;
     Ok(skipped.map_or_else(MvccAnswer::Rejected, |()| MvccAnswer::Done { revision }))

@@ -10,7 +10,7 @@
 //! Arithmetic saturates. Clients of an old release could write these keys, so the rows may contain
 //! any value, and no entry may crash a replica.
 
-use crate::command::Envelope;
+use super::ApplyContext;
 use crate::once;
 use crate::records::KvValue;
 use crate::records::details::{read, row};
@@ -19,11 +19,11 @@ use crate::records::streams::{
     queue_prefix, stream_key, stream_prefix,
 };
 use crate::rows::Rows;
-use holdfast_command::OnceAnswer;
 use holdfast_command::streams::{
     Append, CONSUMERS_MAX, REMOVED_MAX, Settings, StreamAnswer, StreamCommand, StreamOperation,
     StreamRequest, StreamRule,
 };
+use holdfast_command::{OnceAnswer, Ticket};
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Micros};
 use serde::Serialize;
@@ -31,16 +31,13 @@ use serde::de::DeserializeOwned;
 
 /// Executes a [`StreamRequest`], at most once per ticket.
 pub(super) fn apply(
-    rows: &mut Rows<'_>,
-    entry: &Entry,
-    envelope: &Envelope<'_>,
+    context: &mut ApplyContext<'_, '_>,
+    ticket: Option<Ticket>,
+    request: StreamRequest,
 ) -> Result<OnceAnswer, StoreFault> {
-    let Ok((ticket, StreamRequest { command, delete_acknowledged })) =
-        StreamRequest::open(envelope)
-    else {
-        return Ok(OnceAnswer::Done(rows.undecodable(StreamAnswer::Undecodable).encode()));
-    };
-    once::execute_with_ticket(rows, entry, ticket, |rows| {
+    let StreamRequest { command, delete_acknowledged } = request;
+    once::execute_with_ticket(context, ticket, |context| {
+        let ApplyContext { rows, entry, .. } = context;
         let answer = match command.validate() {
             Ok(()) => {
                 Streams { rows, entry, delete_acknowledged, budget: REMOVED_MAX }.run(command)?

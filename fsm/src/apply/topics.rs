@@ -154,7 +154,7 @@ pub(super) fn create(
         context.rows.put(&details_key(&stamp), &row(&details, index))?;
     }
     change_policy(context, &stamp, policy)?;
-    Ok(match create_topic(context.rows, context.header, index, c.topic)? {
+    Ok(match create_topic(context, c.topic)? {
         Answer::TopicExists { incarnation } => TopicAnswer::Exists { incarnation },
         _ => TopicAnswer::Created { incarnation: index },
     })

@@ -7,14 +7,10 @@
 //! The lookup runs on another thread, and later commands wait behind it.
 
 use crate::View;
-use crate::command::{Envelope, kind};
-use crate::mvcc::{CHANGED_BYTES_MAX, MvccCommand, Op, RangeEnd, Txn, operations};
-use crate::rules::KV_RESERVED;
+use crate::command::Envelope;
+use crate::mvcc::CHANGED_BYTES_MAX;
 use bytes::Bytes;
-use holdfast_command::checked::{CheckedCommand, TopicOperation};
-use holdfast_command::streams::{StreamCommand, StreamOperation, StreamRequest};
-use holdfast_command::topics::TopicCommand;
-use holdfast_command::{Command, Once, Operation, Transaction};
+use holdfast_command::Payload;
 use holdfast_consensus::Index;
 
 /// A command of at most this size may exceed the quota. That covers locks, leases, registrations and cursors.
@@ -26,27 +22,7 @@ const IN_FLIGHT_DIVISOR: u64 = 64;
 pub(super) const EXEMPTION_QUERY: &[u8] = b"HFexempt";
 
 pub(super) fn frees(command: &Bytes) -> bool {
-    use kind::{CLOSE_SESSION, DELETE_TOPIC, DETACH_CHILD, EXPIRE, KV_DELETE, REAP};
-    let frees = [DELETE_TOPIC, DETACH_CHILD, CLOSE_SESSION, KV_DELETE, EXPIRE, REAP];
-    // An idempotent delete is accepted too. Its stored response fits into the space that is always
-    // kept free.
-    let kind = |envelope: Envelope<'_>| match envelope.kind {
-        kind::ONCE => Once::open(&envelope).map_or(kind::ONCE, |(_, command)| command.kind()),
-        kind::TRANSACTION => match Transaction::open(&envelope) {
-            Ok((_, transaction)) if transaction.adds_no_data() => KV_DELETE,
-            _ => kind::TRANSACTION,
-        },
-        kind::STREAM | kind::STREAM_SETTING => match StreamRequest::open(&envelope) {
-            Ok((_, request)) if request.command.frees() => KV_DELETE,
-            _ => kind::STREAM,
-        },
-        kind::MVCC => match MvccCommand::open(&envelope) {
-            Ok(command) if command.adds_no_data() => KV_DELETE,
-            _ => kind::MVCC,
-        },
-        other => other,
-    };
-    Envelope::open(command).is_ok_and(|envelope| frees.contains(&kind(envelope)))
+    Payload::of(command).is_ok_and(|payload| payload.frees())
 }
 
 /// With history on, a delete copies its values. Unless a checkpoint can write them, a transaction that deletes several
@@ -58,7 +34,11 @@ pub(super) fn frees_in(view: &View, command: &Bytes) -> bool {
         view.space_status()
             .is_some_and(|it| it.headroom / 2 >= it.usage.live.min(CHANGED_BYTES_MAX as u64))
     };
-    frees(command) && (!deletes_several_keys(command) || can_write() || !has_history())
+    let Ok(envelope) = Envelope::open(command) else { return false };
+    envelope.key_write_frees().unwrap_or_else(|| {
+        let Ok(payload) = envelope.decode() else { return false };
+        payload.frees() && (!payload.deletes_several_keys() || can_write() || !has_history())
+    })
 }
 
 /// True if the command would exceed its limit unless it replaces values. `pending` bytes may also become data.
@@ -67,24 +47,15 @@ pub(super) fn exceeds_quota(view: &View, command: &Bytes, pending: u64) -> bool 
     let in_flight = pending + command.len() as u64;
     let reaches =
         |limit: u64| usage.live + in_flight.saturating_sub(limit / IN_FLIGHT_DIVISOR) >= limit;
-    reaches(usage.quota)
-        && (reaches(usage.small_write_limit) || !is_small_write(command))
-        && !frees(command)
-        && adds_data(command, |_, _| false)
-}
-
-/// Events are bulk data at any size, because a producer sends them without end.
-fn is_small_write(command: &Bytes) -> bool {
-    let is_append = |envelope: Envelope<'_>| {
-        matches!(envelope.kind, kind::STREAM | kind::STREAM_SETTING)
-            && StreamRequest::open(&envelope).is_ok_and(|(_, request)| {
-                matches!(
-                    request.command,
-                    StreamCommand::With { deed: StreamOperation::Append(_), .. }
-                )
-            })
-    };
-    command.len() <= SMALL_WRITE_BYTES && !Envelope::open(command).is_ok_and(is_append)
+    if !reaches(usage.quota) {
+        return false;
+    }
+    let Ok(payload) = Payload::of(command) else { return false };
+    // Events are bulk data at any size, because a producer sends them without end.
+    let is_small_write = command.len() <= SMALL_WRITE_BYTES && !payload.appends_events();
+    (reaches(usage.small_write_limit) || !is_small_write)
+        && !payload.frees()
+        && payload.adds_data(|_, _| false)
 }
 
 /// `None` if the command adds data in any state.
@@ -102,55 +73,6 @@ pub(super) fn exempt(view: &View, command: &Bytes) -> Option<(Index, Bytes)> {
     (!adds_data(command, replaces)).then(|| (applied, Bytes::new()))
 }
 
-/// False for the cluster's own records, for placement, for settings and for a value that `replaces` another.
 fn adds_data(command: &Bytes, replaces: impl Fn(&[u8], &[u8]) -> bool) -> bool {
-    let Ok(envelope) = &Envelope::open(command) else { return false };
-    let grows = |key: &[u8], value: &[u8]| !key.starts_with(KV_RESERVED) && !replaces(key, value);
-    let command_grows = |command| match command {
-        Command::KvPut { key, value } | Command::KvCas { key, value, .. } => grows(&key, &value),
-        other => matches!(other, Command::CreateTopic(_) | Command::AttachChild(_)),
-    };
-    match envelope.kind {
-        kind::ONCE => Once::open(envelope).is_ok_and(|(_, command)| command_grows(command)),
-        kind::TRANSACTION => Transaction::open(envelope).is_ok_and(|(_, it)| {
-            let mut operations = it.then.iter().chain(&it.otherwise);
-            operations.any(|it| matches!(it, Operation::Put { key, value, .. } if grows(key, value)))
-        }),
-        kind::MVCC => match MvccCommand::open(envelope) {
-            Ok(MvccCommand::Txn(txn)) => operations(&txn).iter().any(|op| {
-                matches!(op, Op::Put(put) if put.value.as_ref().is_some_and(|it| grows(&put.key, it)))
-            }),
-            other => matches!(other, Ok(MvccCommand::Grant { .. })),
-        },
-        // Abandoning the streams places them in a new group, which frees their space.
-        kind::STREAM => !StreamRequest::open(envelope).is_ok_and(|(_, it)| matches!(it.command, StreamCommand::Place { .. })),
-        kind::ASSIGN_TO_MEMBER | kind::REASSIGN | kind::ALTER_TOPIC => false,
-        kind::CHECKED_TOPIC => !CheckedCommand::open(envelope).is_ok_and(|(_, it)| matches!(it.operation, TopicOperation::Topic(TopicCommand::Alter(_)))),
-        _ => envelope.command().map_or(true, command_grows),
-    }
-}
-
-fn deletes_several_keys(command: &Bytes) -> bool {
-    let is_delete = |operation: &&Operation| matches!(operation, Operation::Delete { .. });
-    let has_several = |branch: &[Operation]| branch.iter().filter(is_delete).count() > 1;
-    Envelope::open(command).is_ok_and(|envelope| match envelope.kind {
-        kind::TRANSACTION => Transaction::open(&envelope)
-            .is_ok_and(|(_, it)| has_several(&it.then) || has_several(&it.otherwise)),
-        kind::MVCC => {
-            matches!(MvccCommand::open(&envelope), Ok(MvccCommand::Txn(it)) if deleted_keys(&it) > 1)
-        }
-        _ => false,
-    })
-}
-
-/// The most keys that either branch can delete.
-fn deleted_keys(txn: &Txn) -> usize {
-    let keys = |op: &Op| match op {
-        Op::Delete(delete) if delete.keys.end == RangeEnd::Single => 1,
-        Op::Delete(_) => usize::MAX,
-        Op::Txn(nested) => deleted_keys(nested),
-        Op::Put(_) | Op::Range(_) => 0,
-    };
-    let total = |branch: &[Op]| branch.iter().map(keys).fold(0, usize::saturating_add);
-    total(&txn.success).max(total(&txn.failure))
+    Payload::of(command).is_ok_and(|payload| payload.adds_data(replaces))
 }

@@ -1,12 +1,12 @@
 //! Applies several entries in one transaction of the overlay.
 
+use crate::apply;
 use crate::header::Header;
 use crate::mvcc::{Head, recorder};
 use crate::notes::Note;
 use crate::notice::Notice;
 use crate::rows::Rows;
 use crate::versions::Touched;
-use crate::{apply, idle};
 use bytes::Bytes;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::{Entry, Index};
@@ -44,13 +44,15 @@ pub(super) fn apply_batch(
         if response_bytes >= RESPONSE_BYTES_MAX || is_large || draft.cost() >= cost_max {
             break;
         }
-        if let Some(answer) = apply::entry(rows, header, entry)? {
-            response_bytes += answer.len();
-            replies.push((entry.id.index, answer));
+        let applied = apply::entry(rows, header, entry)?;
+        let may_change = applied.as_ref().is_some_and(|command| command.may_change);
+        if let Some(command) = applied {
+            response_bytes += command.response.len();
+            replies.push((entry.id.index, command.response));
         }
         notices.extend(rows.notice.take().map(|notice| (entry.id.index, notice)));
         let effects = rows.take_effects();
-        if changes == rows.changes() && idle::may_change(entry) {
+        if changes == rows.changes() && may_change {
             rows.annotate(entry.id.index, &Note::Idle);
         } else if let Some(effects) = effects {
             rows.annotate(entry.id.index, &Note::Effects(effects));

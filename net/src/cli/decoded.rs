@@ -9,14 +9,40 @@ mod topics;
 
 use holdfast_consensus::codec::CodecError;
 use holdfast_consensus::{Body, Entry, MemberId, Membership};
-use holdfast_fsm::command::{self, Command, Envelope, PartitionRef, kind};
+use holdfast_fsm::command::{Command, Envelope, PartitionRef};
 use holdfast_fsm::records::Owner;
-use holdfast_fsm::{Once, SessionRef, Ticket};
+use holdfast_fsm::{Payload, SessionRef, Ticket};
 use serde_json::{Value, json};
-use several::Several;
 
 /// Characters of a decoded entry that people are shown.
 const TEXT_MAX: usize = 240;
+
+/// An entry in both forms.
+struct Description {
+    text: String,
+    fields: Value,
+}
+
+impl Description {
+    /// Adds the name of the command, which never changes for a type.
+    fn named(mut self, word: &str) -> Self {
+        self.fields["command"] = word.into();
+        self
+    }
+
+    fn with_session(mut self, session: Option<SessionRef>) -> Self {
+        self.fields["session"] = json!(session);
+        self
+    }
+
+    fn with_ticket(mut self, ticket: Option<Ticket>) -> Self {
+        if let Some(ticket) = ticket {
+            self.text += &format!(" (once for request {:016x})", ticket.key);
+            self.fields["once"] = format!("{:016x}", ticket.key).into();
+        }
+        self
+    }
+}
 
 /// `blank`, `command` or `configuration`.
 pub(super) const fn entry_kind(entry: &Entry) -> &'static str {
@@ -29,27 +55,7 @@ pub(super) const fn entry_kind(entry: &Entry) -> &'static str {
 
 /// An entry as one line, with control characters escaped.
 pub(super) fn entry_text(entry: &Entry) -> String {
-    let several = several::of(entry);
-    let text = match &entry.body {
-        _ if several.is_some() => several.iter().map(Several::text).collect(),
-        Body::Blank => "the first entry of a term".to_owned(),
-        Body::Membership(membership) => members_text(membership),
-        Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::text(&command),
-        Body::Command(bytes) if let Some((text, _)) = mvcc::skip(bytes) => text,
-        Body::Command(bytes) if let Some(text) = topics::text(bytes) => text,
-        Body::Command(bytes) if let Some((text, _)) = placement::decoded(bytes) => text,
-        Body::Command(bytes) => match opened(bytes) {
-            Ok((By::Nobody, command)) => command_text(&command),
-            Ok((By::Session(of), command)) => {
-                let text = command_text(&command);
-                format!("{text} (session {} number {})", of.client, of.sequence)
-            }
-            Ok((By::Ticket(of), command)) => {
-                format!("{} (once for request {:016x})", command_text(&command), of.key)
-            }
-            Err(e) => format!("{} bytes that this build does not decode: {e}", bytes.len()),
-        },
-    };
+    let text = describe(entry).text;
     match text.char_indices().nth(TEXT_MAX) {
         Some((cut, _)) => format!("{}...", &text[..cut]),
         None => text,
@@ -60,54 +66,56 @@ pub(super) fn entry_text(entry: &Entry) -> String {
 /// and what it carries. Ids are hexadecimal strings. Bytes are a string where they are UTF-8, and
 /// `{"hex": ...}` where they are not.
 pub(super) fn entry_json(entry: &Entry) -> Value {
-    let several = several::of(entry).map(|several| several.json());
-    let mut value = match &entry.body {
-        _ if several.is_some() => several.unwrap_or_default(),
-        Body::Blank => json!({}),
-        Body::Membership(membership) => members_json(membership),
-        Body::Command(bytes) if let Some(command) = mvcc::open(bytes) => mvcc::fields(&command),
-        Body::Command(bytes) if let Some((_, fields)) = mvcc::skip(bytes) => fields,
-        Body::Command(bytes) if let Some(fields) = topics::fields(bytes) => fields,
-        Body::Command(bytes) if let Some((_, fields)) = placement::decoded(bytes) => fields,
-        Body::Command(bytes) => match opened(bytes) {
-            Ok((by, command)) => {
-                let mut value = fields(&command);
-                value["command"] = json!(word(&command));
-                value["type"] = json!(command.kind());
-                value["session"] = match by {
-                    By::Session(session) => json!(session),
-                    By::Ticket(_) | By::Nobody => Value::Null,
-                };
-                if let By::Ticket(ticket) = by {
-                    value["once"] = json!(format!("{:016x}", ticket.key));
-                }
-                value
-            }
-            Err(e) => json!({ "undecodable": e.to_string(), "bytes": bytes.len() }),
-        },
-    };
-    value["kind"] = json!(entry_kind(entry));
-    value
+    let mut fields = describe(entry).fields;
+    fields["kind"] = json!(entry_kind(entry));
+    fields
 }
 
-/// How a retry of a command is detected.
-enum By {
-    Nobody,
-    Session(SessionRef),
-    Ticket(Ticket),
-}
-
-fn opened(bytes: &[u8]) -> Result<(By, Command), CodecError> {
-    match Envelope::open(bytes) {
-        Ok(envelope) if envelope.kind == kind::ONCE => {
-            let (once, command) = Once::open(&envelope)?;
-            Ok((By::Ticket(once.ticket), command))
+fn describe(entry: &Entry) -> Description {
+    match &entry.body {
+        Body::Blank => {
+            Description { text: "the first entry of a term".to_owned(), fields: json!({}) }
         }
-        _ => {
-            let (session, command) = command::decode(bytes)?;
-            Ok((session.map_or(By::Nobody, By::Session), command))
-        }
+        Body::Membership(it) => Description { text: members_text(it), fields: members_json(it) },
+        Body::Command(bytes) => describe_payload(bytes).unwrap_or_else(|e| Description {
+            text: format!("{} bytes that this build does not decode: {e}", bytes.len()),
+            fields: json!({ "undecodable": e.to_string(), "bytes": bytes.len() }),
+        }),
     }
+}
+
+fn describe_payload(bytes: &[u8]) -> Result<Description, CodecError> {
+    let envelope = Envelope::open(bytes)?;
+    let session = envelope.session;
+    let mut kind = envelope.kind;
+    let mut description = match envelope.decode()? {
+        Payload::Command(command) => {
+            let mut description = describe_command(&command).with_session(session);
+            if let Some(of) = session {
+                description.text += &format!(" (session {} number {})", of.client, of.sequence);
+            }
+            description
+        }
+        Payload::Once(once, command) => {
+            kind = command.kind();
+            describe_command(&command).with_session(None).with_ticket(Some(once.ticket))
+        }
+        Payload::Transaction(ticket, it) => several::transaction(ticket.map(|it| it.ticket), &it),
+        Payload::Expire(it) => several::expire(&it),
+        Payload::Topic(ticket, it) => topics::describe(ticket, it).with_session(session),
+        Payload::Reap(it) => several::reap(&it),
+        Payload::Stream(_, it) => streams::describe(&it),
+        Payload::AssignToMember(it) => placement::assign_to_member(it).with_session(session),
+        Payload::Mvcc(it) => mvcc::describe(&it),
+        Payload::Reassign(it) => placement::reassign(it).with_session(session),
+        Payload::SkipRevisions(it) => mvcc::skip(it),
+    };
+    description.fields["type"] = kind.into();
+    Ok(description)
+}
+
+fn describe_command(command: &Command) -> Description {
+    Description { text: command_text(command), fields: fields(command) }.named(word(command))
 }
 
 fn members_text(membership: &Membership) -> String {
@@ -137,7 +145,6 @@ fn members_json(membership: &Membership) -> Value {
     })
 }
 
-/// The name of a command; never changes for a type.
 const fn word(command: &Command) -> &'static str {
     match command {
         Command::CreateTopic(_) => "create_topic",

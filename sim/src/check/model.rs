@@ -67,7 +67,7 @@ impl Model {
         {
             self.twice = Some((before, index));
         }
-        if envelope.is_none_or(|it| kind::KNOWN.contains(&it.kind))
+        if envelope.is_none_or(|it| it.kind < kind::ONCE)
             && let Some(Ok(answer)) = expected.response.as_deref().map(Answer::decode)
         {
             self.answers.insert(index, answer);

@@ -2,20 +2,21 @@
 
 use super::is_internal;
 use bytes::Bytes;
-use holdfast_consensus::codec::CodecError;
+use holdfast_consensus::codec::{self, CodecError};
 use holdfast_consensus::{Body, Entry, Index};
 use holdfast_fsm::assign::{AssignToMember, Reassign};
-use holdfast_fsm::checked::CheckedCommand;
-use holdfast_fsm::command::{Envelope, EnvelopeFault, kind};
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
+use holdfast_fsm::command::{self, Envelope, EnvelopeFault, kind};
 use holdfast_fsm::expire::{Expire, ExpireAnswer};
 use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Rejection, SkipRevisions};
 use holdfast_fsm::reap::Reap;
-use holdfast_fsm::streams::{StreamAnswer, StreamRequest};
-use holdfast_fsm::topics::TopicAnswer;
+use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRequest};
+use holdfast_fsm::topics::{TopicAnswer, TopicCommand};
 use holdfast_fsm::transaction::{
     Compare, IdempotencyTicket, Operation, Transaction, TransactionAnswer,
 };
 use holdfast_fsm::{Answer, Command, Once, OnceAnswer, SessionRef, Ticket};
+use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use thiserror::Error;
 
@@ -87,7 +88,7 @@ pub(super) fn decode(entry: &Entry) -> Result<Option<Decoded>, Unspecified> {
         }
     };
     let Envelope { kind, session, .. } = envelope;
-    let request = payload(&envelope).ok_or(Unspecified::Type { at, kind })?;
+    let request = payload(&envelope, bytes).ok_or(Unspecified::Type { at, kind })?;
     match request.keys().into_iter().find(|key| is_internal(key)) {
         Some(key) => Err(Unspecified::InternalKey { at, key: key.clone() }),
         None => Ok(Some(Decoded { kind, session, request })),
@@ -96,43 +97,76 @@ pub(super) fn decode(entry: &Entry) -> Result<Option<Decoded>, Unspecified> {
 
 /// Returns `None` for a type that the model does not specify. The types are listed as numbers, so
 /// that a type which the store gains is not accepted here by accident.
-fn payload(envelope: &Envelope<'_>) -> Option<Request> {
+fn payload(envelope: &Envelope<'_>, bytes: &[u8]) -> Option<Request> {
     let done = |answer| OnceAnswer::Done(answer).encode();
+    let has_session = envelope.session.is_some();
     let (decoded, otherwise) = match envelope.kind {
-        1 | 3 | 5 | 6 | 13..=17 | 1000 | 1001 | 1010..=1012 => {
-            (envelope.command().map(Request::Plain), Answer::Undecodable.encode())
-        }
-        1013 => (
-            Once::open(envelope).map(|(once, command)| Request::Once(once, command)),
-            done(Answer::Undecodable.encode()),
+        1 | 3 | 5 | 6 | 13..=17 | 1000 | 1001 | 1010..=1012 => (
+            command::decode(bytes).ok().map(|(_, it)| Request::Plain(it)),
+            Answer::Undecodable.encode(),
         ),
+        1013 => (once(envelope), done(Answer::Undecodable.encode())),
         1014 => (
-            Transaction::open(envelope).map(|(repeated, it)| Request::Transaction(repeated, it)),
+            read(envelope).filter(|_| !has_session).map(|(by, it)| Request::Transaction(by, it)),
             done(TransactionAnswer::Undecodable.encode()),
         ),
-        1015 => (Expire::open(envelope).map(Request::Expire), ExpireAnswer::Undecodable.encode()),
-        1016..=1018 | 1022 | 1024 => (
-            CheckedCommand::open(envelope).map(|(ticket, command)| Request::Topic(ticket, command)),
-            done(TopicAnswer::Undecodable.encode()),
+        1015 => (
+            read(envelope).filter(|it: &Expire| it.keys.len() <= 128).map(Request::Expire),
+            ExpireAnswer::Undecodable.encode(),
         ),
-        1019 => (Reap::open(envelope).map(Request::Reap), ExpireAnswer::Undecodable.encode()),
-        1020 | kind::STREAM_SETTING => (
-            StreamRequest::open(envelope).map(|(ticket, command)| Request::Stream(ticket, command)),
-            done(StreamAnswer::Undecodable.encode()),
+        1016..=1018 | 1022 | 1024 => (topic(envelope), done(TopicAnswer::Undecodable.encode())),
+        1019 => (
+            read(envelope).filter(|it: &Reap| it.stamps.len() <= 128).map(Request::Reap),
+            ExpireAnswer::Undecodable.encode(),
         ),
-        1021 => (AssignToMember::open(envelope).map(Request::Assign), Answer::Undecodable.encode()),
-        1026 => (Reassign::open(envelope).map(Request::Reassign), Answer::Undecodable.encode()),
+        1020 | 1025 => (stream(envelope), done(StreamAnswer::Undecodable.encode())),
+        1021 => (read(envelope).map(Request::Assign), Answer::Undecodable.encode()),
+        1026 => (read(envelope).map(Request::Reassign), Answer::Undecodable.encode()),
         1023 => (
-            MvccCommand::open(envelope).map(Request::Mvcc),
+            read(envelope).filter(|_| !has_session).map(Request::Mvcc),
             MvccAnswer::Rejected(Rejection::Undecodable).encode(),
         ),
         1027 => (
-            SkipRevisions::open(envelope).map(Request::Skip),
+            read(envelope).map(Request::Skip),
             MvccAnswer::Rejected(Rejection::Undecodable).encode(),
         ),
         _ => return None,
     };
     Some(decoded.unwrap_or(Request::Undecodable(otherwise)))
+}
+
+fn read<T: DeserializeOwned>(envelope: &Envelope<'_>) -> Option<T> {
+    codec::decode("command", envelope.payload).ok()
+}
+
+fn once(envelope: &Envelope<'_>) -> Option<Request> {
+    let (ticket, keeps_misses, inner): (_, _, Bytes) = read(envelope)?;
+    let Envelope { kind, session, request, .. } = Envelope::open(&inner).ok()?;
+    if !matches!(kind, 1 | 3 | 1010..=1012) || session.is_some() || request.is_some() {
+        return None;
+    }
+    let (_, command) = command::decode(&inner).ok()?;
+    Some(Request::Once(Once::new(ticket, keeps_misses, &command).ok()?, command))
+}
+
+fn topic(envelope: &Envelope<'_>) -> Option<Request> {
+    let unchecked = |ticket, it| Request::Topic(ticket, TopicOperation::Topic(it).into());
+    match envelope.kind {
+        1016 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::Alter(it))),
+        1017 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::AddSchema(it))),
+        1018 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::Create(it))),
+        1022 => read(envelope).map(|(by, it)| Request::Topic(by, TopicOperation::Child(it).into())),
+        _ => read(envelope).map(|(by, it)| Request::Topic(by, it)),
+    }
+}
+
+fn stream(envelope: &Envelope<'_>) -> Option<Request> {
+    if envelope.kind == 1020 {
+        let (ticket, command): (_, StreamCommand) = read(envelope)?;
+        return Some(Request::Stream(ticket, command.into()));
+    }
+    let (ticket, command, setting) = read(envelope)?;
+    Some(Request::Stream(ticket, StreamRequest { command, delete_acknowledged: Some(setting) }))
 }
 
 impl Request {

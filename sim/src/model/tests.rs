@@ -3,7 +3,7 @@
 use super::*;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{ClusterId, Entries, LogId};
-use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::command::kind;
 use holdfast_fsm::streams::{Settings, StreamCommand};
 use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Metastore, StoreOptions};
@@ -24,7 +24,7 @@ fn bare(kind: u16) -> Bytes {
 
 #[test]
 fn every_entry_type_of_the_store_is_specified() {
-    for kind in (0..=kind::NEWEST).filter(|kind| Envelope::open(&bare(*kind)).is_ok()) {
+    for kind in kind::all() {
         let applied = Model::default().apply(&entry(1, bare(kind)));
         assert_eq!(applied.map(|it| it.response.is_some()), Ok(true), "type {kind}");
     }

@@ -108,9 +108,9 @@ fn leases_hold_during_membership_changes() {
 
 #[test]
 fn every_entry_type_takes_effect_under_faults() {
-    use holdfast_fsm::command::kind::{KNOWN, LATER, STREAM};
+    use holdfast_fsm::command::kind::{self, STREAM};
     use holdfast_sim::world::{EFFECTS, HELD_BACK, HISTORY_MARKS, UPGRADED};
-    let types = KNOWN.iter().chain(LATER).copied().filter(|kind| *kind <= STREAM);
+    let types = kind::all().filter(|kind| *kind <= STREAM);
     assert_eq!(EFFECTS.map(|(kind, _)| kind), Vec::from_iter(types)[..]);
     let totals = campaign::run(COMMANDS..COMMANDS + 45, Profile::Default, 2, &|_, _| {});
     assert_eq!(totals.failed, [], "a property did not hold");

@@ -4,7 +4,7 @@
 //! its clients. Invariant: the translation keeps the order, and never changes for an entry that is already applied.
 
 use super::{Rejection, WHAT};
-use crate::command::{Envelope, encode_envelope, kind};
+use crate::command::{encode_envelope, kind};
 use bytes::Bytes;
 use holdfast_consensus::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -21,11 +21,6 @@ impl SkipRevisions {
     /// The bytes of an entry's command, with a unique request id.
     pub fn encode(self, request: u128) -> Result<Bytes, CodecError> {
         Ok(encode_envelope(kind::SKIP_REVISIONS, None, Some(request), &codec::encode(WHAT, &self)?))
-    }
-
-    /// Decodes the payload of an envelope of type [`kind::SKIP_REVISIONS`].
-    pub fn open(envelope: &Envelope<'_>) -> Result<Self, CodecError> {
-        codec::decode(WHAT, envelope.payload())
     }
 }
 

@@ -8,20 +8,14 @@ use super::Phase;
 use super::{Node, RealLog};
 use crate::error::Error;
 use crate::reading::{Reader, reading};
-use bytes::Bytes;
 use holdfast_consensus::fault::LogFault;
 use holdfast_consensus::replica::ReplicaStatus;
 use holdfast_consensus::traits::{LogReader, LogStore};
-use holdfast_consensus::{Body, Entry, Index};
+use holdfast_consensus::{Body, Index};
 use holdfast_env as env;
-use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
-use holdfast_fsm::command::{self, Envelope, kind};
-use holdfast_fsm::expire::Expire;
+pub use holdfast_fsm::Change;
 use holdfast_fsm::mvcc::{Event, EventPage, Head, Rejection};
-use holdfast_fsm::policy::PolicyChange;
-use holdfast_fsm::topics::{TopicChange, TopicCommand};
-use holdfast_fsm::transaction::{Operation, Transaction};
-use holdfast_fsm::{Command, CreateTopic, Effects, Once, ReadError, View};
+use holdfast_fsm::{Changes, Payload, ReadError, View};
 use holdfast_host::internal::State;
 use pages::Pages;
 pub use sleepers::Sleeper;
@@ -37,18 +31,6 @@ const PAGE_BYTES: usize = 64 << 10;
 const EVENT_PAGE_BYTES: usize = 256 << 10;
 /// How often the applied index is polled while there are watchers.
 const POLL_EVERY: Duration = Duration::from_millis(5);
-
-/// A change of a key or a topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Change {
-    Put { key: Bytes, value: Bytes },
-    Delete { key: Bytes },
-    CreateTopic { name: String, partitions: u32, retention_ms: Option<u64> },
-    AlterTopic { name: String, change: Box<TopicChange>, policy: PolicyChange },
-    AddSchema { name: String },
-    DeleteTopic { name: String },
-}
 
 /// The changes made by a range of entries.
 #[derive(Debug)]
@@ -207,12 +189,16 @@ impl History {
             if weight >= EVENT_PAGE_BYTES {
                 return Ok((Page { from, through: Index(index.0 - 1), changes }, weight));
             }
+            let Body::Command(command) = &entry.body else { continue };
             if idle.binary_search(&index).is_err() {
                 let entry_effects = effects.binary_search_by_key(&index, |(index, _)| *index);
                 let entry_effects = entry_effects.ok().map(|at| &effects[at].1);
-                let found = match is_history_command(entry) {
-                    true => self.changes_at(index, &mut weight)?,
-                    false => changes_of(entry, entry_effects).ok_or(Missing::Compacted)?,
+                // The store has applied this entry, so it had no effect if it cannot be decoded.
+                let Ok(payload) = Payload::of(command) else { continue };
+                let found = match payload.changes(entry_effects) {
+                    Changes::Known(found) => found,
+                    Changes::InHistory => self.changes_at(index, &mut weight)?,
+                    Changes::Unknown => return Err(Missing::Compacted),
                 };
                 if !found.is_empty() {
                     changes.push((index, found));
@@ -325,95 +311,5 @@ impl Node {
         let me = self.peers().me();
         let folded = (me.cluster.0 ^ (me.cluster.0 >> 64)) & u128::from(u64::MAX);
         u64::try_from(folded).expect("masked to 64 bits") ^ me.epoch
-    }
-}
-
-fn is_history_command(entry: &Entry) -> bool {
-    matches!(&entry.body, Body::Command(bytes) if bytes.starts_with(&kind::MVCC.to_le_bytes()))
-}
-
-/// Returns the changes of an entry that had an effect, or `None` if it has several operations and
-/// their effects are unknown.
-fn changes_of(entry: &Entry, effects: Option<&Effects>) -> Option<Vec<Change>> {
-    let Body::Command(bytes) = &entry.body else { return Some(Vec::new()) };
-    let command = match Envelope::open(bytes) {
-        Ok(envelope) if CheckedCommand::KINDS.contains(&envelope.kind) => {
-            let command = CheckedCommand::open(&envelope);
-            let changes = command.map(|(_, command)| changes_of_topic(command));
-            return Some(changes.unwrap_or_default());
-        }
-        Ok(envelope) if envelope.kind == kind::ONCE => {
-            Once::open(&envelope).map(|(_, command)| command)
-        }
-        Ok(envelope) if envelope.kind == kind::TRANSACTION => {
-            return effects.map(|effects| changes_of_branch(&envelope, effects));
-        }
-        Ok(envelope) if envelope.kind == kind::EXPIRE => {
-            let keys = Expire::open(&envelope).unwrap_or_default().keys.into_iter().enumerate();
-            let expired = |effects: &Effects| {
-                let expired = keys.filter(|(at, _)| effects.changed(*at));
-                expired.map(|(_, named)| Change::Delete { key: named.key }).collect()
-            };
-            return effects.map(expired);
-        }
-        _ => command::decode(bytes).map(|(_, command)| command),
-    };
-    let change = match command {
-        Ok(Command::KvPut { key, value } | Command::KvCas { key, value, .. }) => {
-            Change::Put { key, value }
-        }
-        Ok(Command::KvDelete { key }) => Change::Delete { key },
-        Ok(Command::CreateTopic(c)) => created(c),
-        Ok(Command::DeleteTopic(c)) => Change::DeleteTopic { name: c.name },
-        // Other commands change neither keys nor topics, or had no effect.
-        Ok(_) | Err(_) => return Some(Vec::new()),
-    };
-    Some(vec![change])
-}
-
-fn changes_of_branch(envelope: &Envelope<'_>, effects: &Effects) -> Vec<Change> {
-    let transaction = Transaction::open(envelope).map(|(_, transaction)| transaction);
-    let Transaction { then, otherwise, .. } = transaction.unwrap_or_default();
-    let branch = if effects.held() { then } else { otherwise };
-    let changed = branch.into_iter().enumerate().filter(|(at, _)| effects.changed(*at));
-    changed
-        .filter_map(|(_, operation)| match operation {
-            Operation::Put { key, value, .. } => Some(Change::Put { key, value }),
-            Operation::Delete { key } => Some(Change::Delete { key }),
-            Operation::Get { .. } | Operation::Renew { .. } => None,
-        })
-        .collect()
-}
-
-fn created(c: CreateTopic) -> Change {
-    Change::CreateTopic { name: c.name, partitions: c.partitions, retention_ms: c.retention_ms }
-}
-
-/// A new topic's settings and schema are reported as separate changes after its creation.
-fn changes_of_topic(CheckedCommand { operation, policy, .. }: CheckedCommand) -> Vec<Change> {
-    let command = match operation {
-        TopicOperation::Topic(command) => command,
-        // Links are not reported to watchers.
-        TopicOperation::Child(c) => TopicCommand::Create(c.child),
-        TopicOperation::Link(_) => return Vec::new(),
-    };
-    match command {
-        TopicCommand::Alter(c) => {
-            vec![Change::AlterTopic { name: c.name, change: Box::new(c.change), policy }]
-        }
-        TopicCommand::AddSchema(c) => vec![Change::AddSchema { name: c.name }],
-        TopicCommand::Create(c) => {
-            let name = c.topic.name.clone();
-            let mut changes = vec![created(c.topic)];
-            if c.with != TopicChange::default() || policy != PolicyChange::default() {
-                changes.push(Change::AlterTopic {
-                    name: name.clone(),
-                    change: Box::new(c.with),
-                    policy,
-                });
-            }
-            changes.extend(c.schema.map(|_| Change::AddSchema { name }));
-            changes
-        }
     }
 }

@@ -10,11 +10,11 @@ use holdfast_client::protocol::ResponseBody;
 use holdfast_consensus::LogId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
-use holdfast_fsm::command::{self, Envelope, SessionRef, kind};
+use holdfast_fsm::command::{self, Envelope, SessionRef};
 use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_fsm::rules::KV_VALUE_MAX;
 use holdfast_fsm::transaction::{BYTES_MAX, IdempotencyTicket, Operation, Transaction};
-use holdfast_fsm::{Answer, Command, DeleteTopic, View};
+use holdfast_fsm::{Answer, Command, DeleteTopic, Payload, View};
 use holdfast_host::clock;
 use holdfast_node::auth::caller::Caller;
 use holdfast_node::auth::grants::Access;
@@ -25,16 +25,6 @@ use holdfast_node::traces::CallSpan;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The commands that clients may write, apart from transactions. Members and placements belong to the cluster.
-const FOR_CLIENTS: [u16; 7] = [
-    kind::CREATE_TOPIC,
-    kind::DELETE_TOPIC,
-    kind::REGISTER_SESSION,
-    kind::CLOSE_SESSION,
-    kind::KV_PUT,
-    kind::KV_CAS,
-    kind::KV_DELETE,
-];
 /// The most bytes of values that the transactions in flight on one pipeline may read. A small request can have a large
 /// result, and a client may stop reading results.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -95,6 +85,20 @@ fn malformed<E>(_: E) -> Error {
     Error::invalid("cannot decode the command; the client may be newer than this node")
 }
 
+/// Members and placements belong to the cluster.
+const fn is_for_clients(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::CreateTopic(_)
+            | Command::DeleteTopic(_)
+            | Command::RegisterSession
+            | Command::CloseSession { .. }
+            | Command::KvPut { .. }
+            | Command::KvCas { .. }
+            | Command::KvDelete { .. }
+    )
+}
+
 fn written((at, answer): (LogId, Bytes)) -> ResponseBody {
     ResponseBody::Written { index: at.index.0, answer }
 }
@@ -102,14 +106,14 @@ fn written((at, answer): (LogId, Bytes)) -> ResponseBody {
 impl Pipeline {
     /// Decodes and admits a write.
     pub(super) fn admit_write(&self, cx: &Context, given: &Bytes) -> Result<Admission, Error> {
-        let (service, envelope) = (&self.service, Envelope::open(given).map_err(malformed)?);
-        if envelope.kind == kind::TRANSACTION {
-            return self.admit_transaction(cx, &envelope);
-        }
-        if !FOR_CLIENTS.contains(&envelope.kind) {
-            return Err(Error::invalid("clients do not write commands of this type"));
-        }
-        let (mut command, session) = (envelope.command().map_err(malformed)?, envelope.session);
+        let service = &self.service;
+        let envelope = Envelope::open(given).map_err(malformed)?;
+        let mut command = match envelope.decode().map_err(|e| Error::invalid(e.to_string()))? {
+            Payload::Command(command) if is_for_clients(&command) => command,
+            Payload::Transaction(ticket, it) => return self.admit_transaction(cx, ticket, it),
+            _ => return Err(Error::invalid("clients do not write commands of this type")),
+        };
+        let session = envelope.session;
         let of_session = matches!(command, Command::RegisterSession | Command::CloseSession { .. });
         if of_session || session.is_some() {
             service.authorize(cx, Need::Recent, "use a session", Caller::must_have_sessions)?;
@@ -157,9 +161,12 @@ impl Pipeline {
         self.prepare(encoded.await, Form::Command, audit)
     }
 
-    fn admit_transaction(&self, cx: &Context, envelope: &Envelope<'_>) -> Result<Admission, Error> {
-        let invalid = |e| Error::invalid(format!("cannot read the transaction: {e}"));
-        let (repeated, transaction) = Transaction::open(envelope).map_err(invalid)?;
+    fn admit_transaction(
+        &self,
+        cx: &Context,
+        repeated: Option<IdempotencyTicket>,
+        transaction: Transaction,
+    ) -> Result<Admission, Error> {
         let is_get = |operation: &&Operation| matches!(operation, Operation::Get { .. });
         let gets = transactions::operations(&transaction).filter(is_get).count();
         // One value that etcd's API wrote can use up all that a transaction may read.
@@ -174,7 +181,7 @@ impl Pipeline {
         let encoded = repeated.map(bind).transpose();
         let encoded = encoded.and_then(|it| transaction.encode(it, self.service.node.request_id()));
         let form = Form::Transaction(BYTES_MAX.min(gets * largest));
-        let encoded = encoded.map_err(invalid);
+        let encoded = encoded.map_err(|e| Error::invalid(e.to_string()));
         if is_large {
             let admitted = AdmittedTransaction { transaction, encoded, form, audit };
             return Ok(Admission::IfWithinLimit(Box::new(admitted)));

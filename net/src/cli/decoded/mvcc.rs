@@ -1,32 +1,23 @@
 //! Entries of revision history and leases. Lease ids are in hexadecimal, as etcdctl prints them.
 
 use super::several::listed;
-use super::{bytes, quoted};
-use holdfast_fsm::command::{Envelope, kind};
+use super::{Description, bytes, quoted};
 use holdfast_fsm::mvcc::{
     Comparison, KeyRange, LeaseId, MvccCommand, Op, Operand, Put, RangeEnd, Relation, Retention,
     SkipRevisions, Txn,
 };
 use serde_json::{Value, json};
 
-pub(super) fn open(command: &[u8]) -> Option<MvccCommand> {
-    let envelope = Envelope::open(command).ok().filter(|envelope| envelope.kind == kind::MVCC)?;
-    MvccCommand::open(&envelope).ok()
-}
-
-/// The text and the fields of an entry that skips revisions.
-pub(super) fn skip(command: &[u8]) -> Option<(String, Value)> {
-    let envelope = Envelope::open(command).ok().filter(|it| it.kind == kind::SKIP_REVISIONS)?;
-    let SkipRevisions(last) = SkipRevisions::open(&envelope).ok()?;
-    let fields = json!({ "command": "history_skip", "type": envelope.kind, "revision": last });
-    Some((format!("history skip through revision {last}"), fields))
+pub(super) fn skip(SkipRevisions(last): SkipRevisions) -> Description {
+    let text = format!("history skip through revision {last}");
+    Description { text, fields: json!({ "revision": last }) }.named("history_skip")
 }
 
 fn id(lease: LeaseId) -> String {
     format!("{lease:016x}")
 }
 
-pub(super) fn text(command: &MvccCommand) -> String {
+fn text(command: &MvccCommand) -> String {
     match command {
         MvccCommand::Enable => "history enable".to_owned(),
         MvccCommand::Txn(txn) => format!("etcd {}", txn_text(txn)),
@@ -97,8 +88,8 @@ fn operand(operand: &Operand) -> (&'static str, Value) {
     }
 }
 
-pub(super) fn fields(command: &MvccCommand) -> Value {
-    let (word, mut fields) = match command {
+pub(super) fn describe(command: &MvccCommand) -> Description {
+    let (word, fields) = match command {
         MvccCommand::Enable => ("history_enable", json!({})),
         MvccCommand::Txn(txn) => ("etcd_transaction", txn_fields(txn)),
         MvccCommand::Grant { lease, ttl } => {
@@ -116,8 +107,7 @@ pub(super) fn fields(command: &MvccCommand) -> Value {
             ("history_trim", json!({ "age_us": age, "bytes": bytes, "grace_us": grace }))
         }
     };
-    (fields["command"], fields["type"]) = (word.into(), kind::MVCC.into());
-    fields
+    Description { text: text(command), fields }.named(word)
 }
 
 fn txn_fields(txn: &Txn) -> Value {

@@ -1,98 +1,46 @@
-//! Entries that change several rows: transactions, key expiry, tombstone removal and streams.
+//! Entries that change several rows: transactions, key expiry and tombstone removal.
 
-use super::{bytes, quoted, streams};
-use holdfast_consensus::{Body, Entry};
+use super::{Description, bytes, quoted};
 use holdfast_fsm::Ticket;
-use holdfast_fsm::command::{Envelope, kind};
 use holdfast_fsm::expire::Expire;
 use holdfast_fsm::reap::Reap;
 use holdfast_fsm::records::Stamp;
-use holdfast_fsm::streams::StreamRequest;
 use holdfast_fsm::transaction::{Compare, Operation, Transaction};
 use serde_json::{Value, json};
 
-pub(super) enum Several {
-    Transaction(Option<Ticket>, Transaction),
-    Expire(Expire),
-    Reap(Reap),
-    Stream(StreamRequest),
+pub(super) fn expire(Expire { keys }: &Expire) -> Description {
+    let texts = keys.iter().map(|of| format!("{} of entry {}", quoted(&of.key), of.modified));
+    let objects = keys.iter().map(|of| json!({ "key": bytes(&of.key), "modified": of.modified }));
+    let text = format!("kv expire {}", Vec::from_iter(texts).join(", "));
+    Description { text, fields: json!({ "keys": Value::from_iter(objects) }) }.named("kv_expire")
 }
 
-/// Decodes the entry, if it is one of these.
-pub(super) fn of(entry: &Entry) -> Option<Several> {
-    let Body::Command(bytes) = &entry.body else { return None };
-    let envelope = Envelope::open(bytes).ok()?;
-    match envelope.kind {
-        kind::TRANSACTION => {
-            let (repeated, transaction) = Transaction::open(&envelope).ok()?;
-            Some(Several::Transaction(repeated.map(|repeated| repeated.ticket), transaction))
-        }
-        kind::EXPIRE => Expire::open(&envelope).ok().map(Several::Expire),
-        kind::REAP => Reap::open(&envelope).ok().map(Several::Reap),
-        kind::STREAM | kind::STREAM_SETTING => {
-            StreamRequest::open(&envelope).ok().map(|(_, it)| Several::Stream(it))
-        }
-        _ => None,
-    }
+pub(super) fn reap(Reap { keep_ms, stamps }: &Reap) -> Description {
+    let name = |of: &Stamp| format!("{} {:?} of entry {}", of.kind.word(), of.name, of.incarnation);
+    let tombstones = stamps.iter().map(
+        |of| json!({ "kind": of.kind.word(), "name": of.name, "incarnation": of.incarnation }),
+    );
+    let text = format!("reap the tombstones, if {keep_ms} ms old, of {}", listed(stamps, name));
+    let fields = json!({ "keep_ms": keep_ms, "tombstones": Value::from_iter(tombstones) });
+    Description { text, fields }.named("reap")
 }
 
-impl Several {
-    pub(super) fn text(&self) -> String {
-        match self {
-            Self::Stream(command) => streams::text(command),
-            Self::Expire(expire) => {
-                let keys = expire.keys.iter();
-                let keys = keys.map(|of| format!("{} of entry {}", quoted(&of.key), of.modified));
-                format!("kv expire {}", keys.collect::<Vec<_>>().join(", "))
-            }
-            Self::Reap(Reap { keep_ms, stamps }) => {
-                let told = |of: &Stamp| {
-                    format!("{} {:?} of entry {}", of.kind.word(), of.name, of.incarnation)
-                };
-                format!("reap the tombstones, if {keep_ms} ms old, of {}", listed(stamps, told))
-            }
-            Self::Transaction(ticket, transaction) => {
-                let Transaction { compare, then, otherwise } = transaction;
-                let once = ticket.map(|of| format!(" (once for request {:016x})", of.key));
-                format!(
-                    "transaction{}: if {}, then {}, else {}",
-                    once.unwrap_or_default(),
-                    listed(compare, compared),
-                    listed(then, operation),
-                    listed(otherwise, operation),
-                )
-            }
-        }
-    }
-
-    pub(super) fn json(&self) -> Value {
-        match self {
-            Self::Stream(command) => streams::fields(command),
-            Self::Expire(expire) => {
-                let keys = expire.keys.iter();
-                let keys = keys.map(|of| json!({ "key": bytes(&of.key), "modified": of.modified }));
-                json!({ "command": "kv_expire", "type": kind::EXPIRE, "keys": keys.collect::<Vec<_>>() })
-            }
-            Self::Reap(Reap { keep_ms, stamps }) => {
-                let told = |of: &Stamp| json!({ "kind": of.kind.word(), "name": of.name, "incarnation": of.incarnation });
-                let tombstones: Vec<Value> = stamps.iter().map(told).collect();
-                json!({ "command": "reap", "type": kind::REAP, "keep_ms": keep_ms, "tombstones": tombstones })
-            }
-            Self::Transaction(ticket, transaction) => {
-                let operations = |of: &[Operation]| of.iter().map(fields).collect::<Vec<_>>();
-                let mut value = json!({
-                    "command": "transaction", "type": kind::TRANSACTION,
-                    "compare": transaction.compare.iter().map(comparison).collect::<Vec<_>>(),
-                    "then": operations(&transaction.then),
-                    "else": operations(&transaction.otherwise),
-                });
-                if let Some(ticket) = ticket {
-                    value["once"] = json!(format!("{:016x}", ticket.key));
-                }
-                value
-            }
-        }
-    }
+pub(super) fn transaction(ticket: Option<Ticket>, transaction: &Transaction) -> Description {
+    let Transaction { compare, then, otherwise } = transaction;
+    let fields = json!({
+        "compare": Value::from_iter(compare.iter().map(comparison)),
+        "then": Value::from_iter(then.iter().map(fields)),
+        "else": Value::from_iter(otherwise.iter().map(fields)),
+    });
+    let mut description =
+        Description { text: "transaction".to_owned(), fields }.with_ticket(ticket);
+    description.text += &format!(
+        ": if {}, then {}, else {}",
+        listed(compare, compared),
+        listed(then, operation),
+        listed(otherwise, operation),
+    );
+    description.named("transaction")
 }
 
 pub(super) fn listed<T>(parts: &[T], text: impl Fn(&T) -> String) -> String {

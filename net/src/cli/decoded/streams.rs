@@ -1,14 +1,8 @@
 //! Entries of streams.
 
-use super::{bytes, quoted};
-use holdfast_fsm::command::kind;
+use super::{Description, bytes, quoted};
 use holdfast_fsm::streams::{StreamCommand, StreamOperation, StreamRequest};
 use serde_json::{Value, json};
-
-pub(super) fn text(request: &StreamRequest) -> String {
-    let setting = request.delete_acknowledged.map(|it| format!(", delete_acknowledged {it}"));
-    command_text(&request.command) + &setting.unwrap_or_default()
-}
 
 fn command_text(command: &StreamCommand) -> String {
     let (name, deed) = match command {
@@ -37,7 +31,7 @@ fn command_text(command: &StreamCommand) -> String {
     }
 }
 
-pub(super) fn fields(request: &StreamRequest) -> Value {
+pub(super) fn describe(request: &StreamRequest) -> Description {
     let (word, mut fields) = match &request.command {
         StreamCommand::Place { group, instead_of } => {
             ("place", json!({ "group": group, "instead_of": instead_of }))
@@ -52,12 +46,12 @@ pub(super) fn fields(request: &StreamRequest) -> Value {
             (word, fields)
         }
     };
-    (fields["command"], fields["type"]) = (json!(format!("stream_{word}")), json!(kind::STREAM));
+    let mut text = command_text(&request.command);
     if let Some(setting) = request.delete_acknowledged {
+        text += &format!(", delete_acknowledged {setting}");
         fields["delete_acknowledged"] = json!(setting);
-        fields["type"] = json!(kind::STREAM_SETTING);
     }
-    fields
+    Description { text, fields }.named(&format!("stream_{word}"))
 }
 
 fn fields_of(deed: &StreamOperation) -> (&'static str, Value) {

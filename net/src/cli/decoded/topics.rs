@@ -1,17 +1,41 @@
 //! Entries that create or alter a topic, or add a schema.
 
-use super::quoted;
-use holdfast_fsm::Ticket;
-use holdfast_fsm::command::Envelope;
+use super::{Description, describe_command, quoted};
+use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
+use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::policy::PolicyChange;
 use holdfast_fsm::topics::{TopicChange, TopicCommand};
+use holdfast_fsm::{Command, Ticket};
 use holdfast_server::http::changed;
-use serde_json::{Value, json};
+use serde_json::json;
 
-/// The command in these bytes, if it is one of a topic that can be read.
-fn opened(bytes: &[u8]) -> Option<(Option<Ticket>, TopicCommand)> {
-    let envelope = Envelope::open(bytes).ok()?;
-    TopicCommand::open(&envelope).ok()
+pub(super) fn describe(ticket: Option<Ticket>, command: CheckedCommand) -> Description {
+    let is_checked = command.needs_own_type();
+    let description = match command.operation {
+        TopicOperation::Topic(it) => describe_topic(&it).with_ticket(ticket),
+        TopicOperation::Child(it) => describe_child(ticket, it),
+        TopicOperation::Link(it) => describe_command(&Command::AttachChild(it)),
+    };
+    if !is_checked {
+        return description;
+    }
+    let Description { mut text, mut fields } = description;
+    fields["policy"] = changed(&TopicChange::default(), command.policy).into();
+    fields["checked"] = json!(command.checked);
+    text += &format!(", policy {}, checked {}", fields["policy"], fields["checked"]);
+    Description { text, fields }.named("checked_topic")
+}
+
+fn describe_child(ticket: Option<Ticket>, command: CreateChild) -> Description {
+    let CreateChild { child, parent, parent_incarnation, delay_ms, tails } = command;
+    let mut description = describe_topic(&TopicCommand::Create(child)).with_ticket(ticket);
+    let link = json!({
+        "parent": parent, "parent_incarnation": parent_incarnation,
+        "delay_ms": delay_ms, "tails": tails,
+    });
+    description.text += &format!(", link {link}");
+    description.fields["link"] = link;
+    description.named("create_child")
 }
 
 fn list(change: &TopicChange) -> String {
@@ -21,13 +45,8 @@ fn list(change: &TopicChange) -> String {
     fields.collect()
 }
 
-/// In words.
-pub(super) fn text(bytes: &[u8]) -> Option<String> {
-    opened(bytes).map(|(ticket, command)| text_of(ticket, &command))
-}
-
-pub(super) fn text_of(ticket: Option<Ticket>, command: &TopicCommand) -> String {
-    let text = match command {
+fn text(command: &TopicCommand) -> String {
+    match command {
         TopicCommand::Alter(c) => format!(
             "topic alter {:?} of incarnation {}, version {}{}",
             c.name,
@@ -52,20 +71,11 @@ pub(super) fn text_of(ticket: Option<Ticket>, command: &TopicCommand) -> String 
                 schema.unwrap_or_default()
             )
         }
-    };
-    match ticket {
-        Some(ticket) => format!("{text} (once for request {:016x})", ticket.key),
-        None => text,
     }
 }
 
-/// In fields.
-pub(super) fn fields(bytes: &[u8]) -> Option<Value> {
-    opened(bytes).map(|(ticket, command)| fields_of(ticket, &command))
-}
-
-pub(super) fn fields_of(ticket: Option<Ticket>, command: &TopicCommand) -> Value {
-    let (word, mut fields) = match command {
+fn describe_topic(command: &TopicCommand) -> Description {
+    let (word, fields) = match command {
         TopicCommand::Alter(c) => (
             "alter_topic",
             json!({
@@ -88,11 +98,41 @@ pub(super) fn fields_of(ticket: Option<Ticket>, command: &TopicCommand) -> Value
             }),
         ),
     };
-    fields["command"] = word.into();
-    fields["type"] = command.kind().into();
-    fields["session"] = Value::Null;
-    if let Some(ticket) = ticket {
-        fields["once"] = format!("{:016x}", ticket.key).into();
+    Description { text: text(command), fields }.named(word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::decoded::describe_payload;
+    use holdfast_fsm::CreateTopic;
+    use holdfast_fsm::topics::CreateWhole;
+
+    #[test]
+    fn a_new_child_shows_its_link() {
+        let topic =
+            CreateTopic { name: "c".into(), partitions: 2, retention_ms: None, created_at_ms: 0 };
+        let child = CreateWhole { topic, with: TopicChange::default(), schema: None };
+        let command = CreateChild {
+            child,
+            parent: "p".into(),
+            parent_incarnation: None,
+            delay_ms: 5,
+            tails: None,
+        };
+        let Description { text, fields } =
+            describe_payload(&command.encode(None, 1).unwrap()).unwrap();
+        assert!(
+            text.starts_with("topic create \"c\"") && text.contains(r#""parent":"p""#),
+            "{text}"
+        );
+        assert!(fields["command"] == "create_child" && fields["link"]["delay_ms"] == 5, "{fields}");
+
+        let mut checked = CheckedCommand::from(TopicOperation::Child(command));
+        checked.policy.visibility_timeout_ms = Some(Some(9));
+        let Description { text: more, fields } =
+            describe_payload(&checked.encode(None, 1).unwrap()).unwrap();
+        assert_eq!(more, format!(r#"{text}, policy {{"visibility_timeout_ms":9}}, checked []"#));
+        assert!(fields["type"] == 1024 && fields["link"]["delay_ms"] == 5, "{fields}");
     }
-    fields
 }

@@ -13,7 +13,7 @@ use holdfast_fsm::mvcc::{MvccAnswer, MvccCommand, Op, operations};
 use holdfast_fsm::transaction::{
     Compare, Operation, Transaction, TransactionAnswer, TransactionRule,
 };
-use holdfast_fsm::{Answer, Command, CreateTopic, Once, OnceAnswer, Rule};
+use holdfast_fsm::{Answer, Command, CreateTopic, OnceAnswer, Payload, Rule};
 use holdfast_node::error::Kind;
 use holdfast_sim::model::Model;
 use std::ops::RangeInclusive;
@@ -71,27 +71,27 @@ fn executed(index: u64, response: &[u8]) -> Option<(u64, Bytes)> {
 
 impl Proposal {
     pub(crate) fn is_in(&self, envelope: &Envelope<'_>) -> bool {
-        let asked = match self {
-            Self::Plain(asked) => asked,
-            Self::Transaction(asked) => {
-                return envelope.kind == kind::TRANSACTION
-                    && Transaction::open(envelope).is_ok_and(|it| it.1 == *asked);
+        let (asked, found) = match (self, envelope.decode()) {
+            (Self::Plain(asked), Ok(Payload::Command(found) | Payload::Once(_, found))) => {
+                (asked, found)
             }
+            (Self::Transaction(asked), Ok(Payload::Transaction(_, found))) => {
+                return found == *asked;
+            }
+            _ => return false,
         };
-        let is_once = envelope.kind == kind::ONCE;
-        let found = if is_once { Once::open(envelope).map(|it| it.1) } else { envelope.command() };
         match (asked, found) {
             // The node sets the time.
-            (Command::CreateTopic(asked), Ok(Command::CreateTopic(found))) => {
+            (Command::CreateTopic(asked), Command::CreateTopic(found)) => {
                 found.created_at_ms >= (WALL_ORIGIN - SKEW_MAX) / MILLISECOND
                     && CreateTopic { created_at_ms: asked.created_at_ms, ..found } == *asked
             }
             // An owner's deletion names the incarnation that it owns, or zero.
-            (Command::DeleteTopic(asked), Ok(Command::DeleteTopic(found))) => {
+            (Command::DeleteTopic(asked), Command::DeleteTopic(found)) => {
                 let is_pinned = [asked.incarnation, Some(0)].contains(&found.incarnation);
                 asked.name == found.name && (is_pinned || asked.incarnation.is_none())
             }
-            (_, found) => found.is_ok_and(|it| it == *asked),
+            (_, found) => found == *asked,
         }
     }
 

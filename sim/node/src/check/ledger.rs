@@ -4,7 +4,7 @@ use super::{durable, ensure, membership, placement, records, writes};
 use crate::world::World;
 use bytes::Bytes;
 use holdfast_consensus::{Body, Entry, Membership, Micros};
-use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::Payload;
 use holdfast_fsm::mvcc::MvccCommand;
 use holdfast_sim::model::{Change, Expected, Model};
 use serde_json::Value;
@@ -25,7 +25,8 @@ pub(crate) struct Step {
 impl Step {
     pub(crate) fn mvcc_command(&self) -> Option<MvccCommand> {
         let Body::Command(bytes) = &self.entry.body else { return None };
-        MvccCommand::open(&Envelope::open(bytes).ok().filter(|it| it.kind == kind::MVCC)?).ok()
+        let Ok(Payload::Mvcc(command)) = Payload::of(bytes) else { return None };
+        Some(command)
     }
 }
 

@@ -19,9 +19,9 @@ use bytes::Bytes;
 use holdfast_client::protocol::{self, Found, Partition, Query, RequestBody, ResponseBody, Topic};
 use holdfast_consensus::Micros;
 use holdfast_fsm::command::{Envelope, kind};
-use holdfast_fsm::transaction::{IdempotencyTicket, Transaction};
+use holdfast_fsm::transaction::IdempotencyTicket;
 use holdfast_fsm::view::WholeTopic;
-use holdfast_fsm::{Answer, Command, SessionRef, Ticket};
+use holdfast_fsm::{Answer, Command, Payload, SessionRef, Ticket};
 use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
 use holdfast_service::pipeline::{Completions, Pipeline};
@@ -72,7 +72,10 @@ async fn call(world: &Rc<World>, slot: Slot) -> Result<(), String> {
         if let Ask::Write(it @ Proposal::Transaction(_), _, given) = ask
             && let ResponseBody::Written { index, .. } = response
         {
-            let bound = log.step(index).and_then(|it| Transaction::open(&envelope(it)?).ok()?.0);
+            let bound = log.step(index).and_then(|step| match envelope(step)?.decode() {
+                Ok(Payload::Transaction(ticket, _)) => ticket,
+                _ => None,
+            });
             let [asked, found] = [given, bound].map(|it| it.map(|it| it.keeps_misses));
             ensure!(asked == found, "the ticket {given:?} became {bound:?}");
             let key = user(&request).zip(given.map(|it| it.ticket.key));

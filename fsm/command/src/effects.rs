@@ -2,9 +2,6 @@
 //!
 //! The command alone does not show which branch ran, or whether a deleted key existed. With these
 //! notes, a watch can reconstruct every change from the log long after it was applied.
-//!
-//! Like the notes of [idle entries](crate::idle), they are stored in a separate table that is not
-//! part of the digest or of snapshots.
 
 /// Which parts of an entry changed a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,16 +12,20 @@ pub struct Effects {
 }
 
 impl Effects {
-    pub(crate) const fn new(succeeded: bool) -> Self {
+    /// Starts the record of an entry. `succeeded` is false only for the `otherwise` branch of a transaction.
+    #[must_use]
+    pub const fn new(succeeded: bool) -> Self {
         Self { succeeded, parts: Vec::new() }
     }
 
-    pub(crate) fn push(&mut self, changed: bool) {
+    /// Records the next part.
+    pub fn push(&mut self, changed: bool) {
         self.parts.push(changed);
     }
 
     /// How many parts changed something.
-    pub(crate) fn count(&self) -> u32 {
+    #[must_use]
+    pub fn count(&self) -> u32 {
         self.parts.iter().map(|changed| u32::from(*changed)).sum()
     }
 
@@ -40,7 +41,9 @@ impl Effects {
         self.parts.get(position) == Some(&true)
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// The stored form, which is never empty.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![u8::from(self.succeeded)];
         bytes.extend(self.parts.chunks(8).map(|parts| {
             let bits = parts.iter().enumerate().map(|(bit, changed)| u8::from(*changed) << bit);
@@ -49,7 +52,9 @@ impl Effects {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Self {
+    /// Reverses [`Effects::encode`].
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Self {
         let (succeeded, parts) = bytes.split_first().unwrap_or((&0, &[]));
         let bits = |byte: &u8| {
             let byte = *byte;
