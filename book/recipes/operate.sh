@@ -70,7 +70,7 @@ holdfast cluster rules --rebalance-on-join off --separate-children off
 section 'Join and replace nodes automatically'
 run_block
 holdfast serve --name n5 --data-dir n5 --http-addr 127.0.0.1:7604 --peer-addr 127.0.0.1:7704 \
-  --initial-members n1=127.0.0.1:7700 2>$work/n5.log &
+  --initial-members n1=127.0.0.1:7700 --insecure-loopback 2>$work/n5.log &
 n5=$!
 within 15 healthy n5
 holdfast cluster rules --join ask --replace-after never

@@ -91,7 +91,7 @@ class Cluster:
 
     def start_node(self, name: str, *more: str) -> None:
         addresses = [f"--http-addr=127.0.0.1:{self.node_ports[name]}", f"--initial-members={self.members}"]
-        settings = ["--election-min-ms=1000", "--segment-bytes=2097152"]
+        settings = ["--election-min-ms=1000", "--segment-bytes=2097152", "--insecure-loopback"]
         self.start(name, [str(self.binary), "serve", *self.identity(name), *addresses, *settings, *more])
 
     def start_broker(self, name: str) -> None:

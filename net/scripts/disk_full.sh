@@ -132,6 +132,7 @@ name = "n$i"
 data_dir = "$dir/n$i/data"
 http_addr = "127.0.0.1:$((http_base + i - 1))"
 cluster_state = "new"
+insecure_loopback = true
 segment_bytes = 524288
 snapshot_entries = 2000
 initial_members = [ $members ]

@@ -70,6 +70,10 @@ serve() { # as the unit does it
   start /tmp/node.log "${AS_NODE[@]}" holdfast serve --config $CONFIG
 }
 
+as_owner() { # as_owner ARGUMENT...: a command with the secret in the data directory
+  HOLDFAST_DATA_DIR=$DATA holdfast "$@"
+}
+
 waits_without_its_volume() {
   mount -t tmpfs -o "uid=$(id -u holdfast)" empty $DATA
   "${AS_NODE[@]}" holdfast serve --config $CONFIG 2>/tmp/node.log &
@@ -150,7 +154,8 @@ inside() { # inside FOLDER
   cp /tmp/changed $CONFIG
   "${AS_NODE[@]}" holdfast init --config $CONFIG >/dev/null
   serve
-  holdfast kv put colour blue >/dev/null
+  as_owner kv put colour blue >/dev/null
+  [ "$(curl -s -o /dev/null -w '%{http_code}' $URL/v1/kv/colour)" = 401 ] || fail 'a local caller needs no credentials'
   back_up
   holdfast verify $BACKUPS/holdfast-*.image >/dev/null
   say 'the backup service works'
@@ -162,7 +167,7 @@ inside() { # inside FOLDER
   cmp /tmp/token $TOKEN || fail 'the upgrade has changed the peer token'
   cmp /tmp/changed $CONFIG || fail 'the upgrade has changed the configuration'
   serve
-  [ "$(holdfast kv get colour)" = blue ] || fail 'the upgrade has lost the data'
+  [ "$(as_owner kv get colour)" = blue ] || fail 'the upgrade has lost the data'
   stop
   say "upgraded to $(dpkg-query -W holdfast): configuration and data are as they were"
   restarts_only_with_a_valid_configuration "$1/new.deb"

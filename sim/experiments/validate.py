@@ -43,7 +43,7 @@ def watch(log):
 def start(name, folder):
     enter(name)
     members = ",".join(f"{it}={address}:7700" for it, address in ADDRESSES.items())
-    flags = f"--name {name} --http-addr {ADDRESSES[name]}:7600 --insecure-peers --insecure-plaintext --cluster-state new --initial-members {members}"
+    flags = f"--name {name} --http-addr {ADDRESSES[name]}:7600 --insecure-peers --insecure-plaintext --insecure-loopback --cluster-state new --initial-members {members}"
     nodes[name] = subprocess.Popen([HOLDFAST, "serve", "--data-dir", f"{folder}/{name}", *flags.split()], stderr=subprocess.PIPE)
     threading.Thread(target=watch, args=[nodes[name].stderr], daemon=True).start()
 

@@ -46,6 +46,7 @@ impl Broker {
             .initial_members(args.initial_members.clone())
             .bootstrap(args.cluster_state == "new")
             .http_addr(&args.http_addr)
+            .insecure_loopback(args.insecure_loopback)
             .timing(HEARTBEAT, Duration::from_millis(args.election_min_ms))
             .timeout(Duration::from_secs(2))
             .start(Mover(files.clone(), peers.clone()))

@@ -21,6 +21,7 @@ mod schema;
 mod wire;
 
 use broker::Broker;
+use clap::builder::BoolishValueParser;
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -54,6 +55,9 @@ struct Args {
     /// The address of the node's HTTP API
     #[arg(long, default_value = "127.0.0.1:7600")]
     http_addr: String,
+    /// Until the cluster has an administrator, give full access to every caller on this machine
+    #[arg(long, env = "HOLDFAST_INSECURE_LOOPBACK", value_parser = BoolishValueParser::new())]
+    insecure_loopback: bool,
     /// `new` lets an empty node bootstrap a cluster
     #[arg(long, default_value = "existing", value_parser = ["new", "existing"])]
     cluster_state: String,

@@ -7,9 +7,9 @@
     GET  /read/TOPIC/PARTITION?first=0     returns some `records` from that offset, or from `start` if that is higher
     POST /pause/TOPIC/PARTITION?move=N     for the target of a move: stops accepting records
 
-Status 503 means that another broker has the partition, or that it is paused. If the cluster has users, set
-HOLDFAST_TOKEN. To stay short, this broker listens on loopback without authentication, has one lock, and receives one
-partition at a time.
+Status 503 means that another broker has the partition, or that it is paused. Set HOLDFAST_TOKEN, unless the nodes
+trust local callers, as those of `holdfast dev` do. To stay short, this broker listens on loopback without
+authentication, has one lock, and receives one partition at a time.
 """
 
 import argparse

@@ -5,7 +5,7 @@ endpoints=$(node_url 0),$(node_url 1),$(node_url 2)
 
 # start_node NUMBER
 start_node() {
-  "$HOLDFAST" serve --name "n$1" --data-dir "$work/n$1" --cluster-state new \
+  "$HOLDFAST" serve --name "n$1" --data-dir "$work/n$1" --cluster-state new --insecure-loopback \
     --http-addr "127.0.0.1:$((PORT + $1))" --peer-addr "127.0.0.1:$((PORT + 3 + $1))" \
     --initial-members "n0=127.0.0.1:$((PORT + 3)),n1=127.0.0.1:$((PORT + 4)),n2=127.0.0.1:$((PORT + 5))" \
     >>"$work/n$1.log" 2>&1 &

@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A new single-node cluster that is configured to listen beyond loopback.
+/// A new single-node cluster that is configured to listen beyond loopback, and to trust local callers.
 struct SingleNode {
     node: Arc<Node>,
     endpoint: String,
@@ -55,7 +55,7 @@ impl SingleNode {
 
     async fn spawn_in(dir: TempDir, edit: fn(Config) -> Config) -> Self {
         let text = "name = 'n1'\nhttp_addr = '0.0.0.0:7600'\ncluster_state = 'new'\nsegment_bytes = 65536\n\
-             initial_members = [{ name = 'n1', peer = '127.0.0.1:0' }]";
+             insecure_loopback = true\ninitial_members = [{ name = 'n1', peer = '127.0.0.1:0' }]";
         let settings: Settings = toml::from_str(text).expect("settings");
         let settings = Settings { data_dir: Some(dir.path().join("n1")), ..settings };
         let token = Token::parse("a token that has 32 characters or more").ok();

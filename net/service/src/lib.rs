@@ -97,6 +97,11 @@ impl Service {
         &self.node.config().http_advertise
     }
 
+    /// True if callers on this machine need no credentials while the cluster has no administrator.
+    pub fn trusts_loopback(&self) -> bool {
+        self.node.config().insecure_loopback
+    }
+
     /// The identity of this node. Clients learn it before they authenticate.
     pub fn identity(&self) -> Hello {
         self.node.peers().me()

@@ -249,6 +249,7 @@ fn settings(args: &DevArgs, dir: &Path, i: u16) -> Settings {
         http_addr: Some(http(i)),
         peer_addr: Some(peer(i)),
         initial_members: Some((0..args.nodes).map(member).collect()),
+        insecure_loopback: Some(true),
         snapshot_entries: args.snapshot_entries,
         segment_bytes: args.segment_bytes.or(args.snapshot_entries.map(segment_for)),
         ..Settings::default()

@@ -16,6 +16,15 @@ pub(crate) const NODES: u16 = 5;
 /// A new node writes two segments, so tests use small ones. This size still fits the largest entry.
 pub(crate) const SEGMENT_BYTES: &str = "2097152";
 
+/// Overrides [`trusting_serve`], so that a node has the default.
+pub(crate) const CLOSED: &str = "--insecure-loopback=false";
+
+/// Adds `serve` to a program, for a node that the test can call without credentials. This is a variable, because a
+/// released binary would reject the flag.
+pub(crate) fn trusting_serve(program: &mut Command) -> &mut Command {
+    program.arg("serve").env("HOLDFAST_INSECURE_LOOPBACK", "true")
+}
+
 /// Adds `serve` to a program, with HTTP on `port` and the peer listener on the next port. The node
 /// knows only n1, at the peer address `first`.
 pub(crate) fn serve(
@@ -25,7 +34,7 @@ pub(crate) fn serve(
     port: u16,
     first: &str,
 ) -> Command {
-    program.args(["serve", "--name", name, "--data-dir"]).arg(data);
+    trusting_serve(&mut program).args(["--name", name, "--data-dir"]).arg(data);
     program.env("HOLDFAST_SEGMENT_BYTES", SEGMENT_BYTES);
     program.args(["--http-addr", &address(port), "--peer-addr", &address(port + 1)]);
     program.arg(format!("--initial-members=n1={first}"));
@@ -41,7 +50,7 @@ pub(crate) fn serve_among(
     more: &[&str],
 ) -> Command {
     let mut command = binary();
-    command.args(["serve", "--name", name, "--initial-members", members]);
+    trusting_serve(&mut command).args(["--name", name, "--initial-members", members]);
     command.args(["--http-addr", &address(port)]).args(more);
     command.arg("--data-dir").arg(data);
     command
@@ -218,7 +227,8 @@ impl Cluster {
 
     /// Starts a node with its configuration file.
     pub(crate) fn start(&mut self, node: u16, mut program: Command, more: &[&str]) -> &Process {
-        program.args(["serve", "--config"]).arg(self.data(node).with_extension("toml")).args(more);
+        let config = self.data(node).with_extension("toml");
+        trusting_serve(&mut program).arg("--config").arg(config).args(more);
         self.nodes[usize::from(node)].insert(Process::start(program))
     }
 
@@ -243,7 +253,7 @@ impl Cluster {
     }
 
     fn launch(&mut self, node: u16, mut command: Command, name: &str, more: &[&str]) {
-        command.args(["serve", "--name", name, "--data-dir"]).arg(self.data(node));
+        trusting_serve(&mut command).args(["--name", name, "--data-dir"]).arg(self.data(node));
         command.args(["--http-addr", &address(self.port + node), "--peer-addr", &self.peer(node)]);
         command.env("HOLDFAST_SEGMENT_BYTES", SEGMENT_BYTES).args(self.flags).args(more);
         self.nodes[usize::from(node)] = Some(Process::start(command));

@@ -45,7 +45,7 @@ impl Dev {
     fn config(&self, node: u16, more: &[&str]) -> String {
         let name = format!("n{}", node + 1);
         let mut config = format!(
-            "name = {name:?}\ndata_dir = {:?}\nhttp_addr = {:?}\n",
+            "name = {name:?}\ndata_dir = {:?}\nhttp_addr = {:?}\ninsecure_loopback = true\n",
             self.dir.join(&name),
             address(self.http + node)
         );

@@ -1,6 +1,6 @@
 //! Several groups on the same nodes: three real nodes in one process, with real disks and sockets.
 
-use crate::common::{PATIENCE, Process, eventually, http, kill};
+use crate::common::{PATIENCE, Process, eventually, http_with, kill};
 use example::{Tally, add, open, open_all, start, stop};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
@@ -27,13 +27,16 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
     runtime.shutdown_background();
 }
 
-/// Fetches a node's status and metrics over HTTP.
+/// Fetches a node's status and metrics over HTTP, with the secret of its data directory.
 async fn shown(node: &Running) -> (Value, String) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("it is bound").port();
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let server = tokio::spawn(Server::of(listener, &node.node, 8).run(stopped));
-    let ask = |path| tokio::task::spawn_blocking(move || http(port, "GET", path, b"").1);
+    let ask = |path| {
+        let owner = format!("authorization: Bearer {}", node.node.auth().access_file().secret());
+        tokio::task::spawn_blocking(move || http_with(port, "GET", path, &[&owner], b"").1)
+    };
     let status = ask("/v1/status?scope=local").await.expect("an answer");
     let metrics = ask("/metrics").await.expect("an answer");
     drop(stop);

@@ -1,7 +1,7 @@
 //! The health of a Raft group that an embedder has registered.
 
 use crate::common::status::labelled;
-use crate::common::{eventually, get_json};
+use crate::common::{eventually, http_with, parse_json};
 use crate::groups::example;
 use holdfast_net::http::Server;
 
@@ -16,6 +16,8 @@ fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
         let port = listener.local_addr().expect("it is bound").port();
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let server = tokio::spawn(Server::of(listener, &nodes[0].node, 8).run(stopped));
+        let secret = nodes[0].node.auth().access_file().secret().to_owned();
+        let owner = format!("authorization: Bearer {secret}");
         let check = tokio::task::spawn_blocking(move || {
             let labels = "group=\"7\",group_name=\"custom\"";
             assert_eq!(
@@ -23,7 +25,8 @@ fn a_registered_group_that_does_not_run_on_a_node_is_reported() {
                 0
             );
             let group = eventually("the status lists it", || {
-                get_json(port, "/v1/status?scope=local")["groups"].get(0).cloned()
+                let (_, status) = http_with(port, "GET", "/v1/status?scope=local", &[&owner], b"");
+                parse_json(&status)["groups"].get(0).cloned()
             });
             assert!(group["group"] == 7 && group["role"] == "stopped" && group["healthy"] == false);
         });

@@ -45,6 +45,7 @@ async fn cluster(dir: &Path, size: usize) -> Vec<Member> {
             http_addr: Some(at(&http).to_string()),
             initial_members: Some(entries.clone()),
             cluster_state: Some(ClusterState::New),
+            insecure_loopback: Some(true),
             segment_bytes: Some(1 << 20),
             election_min_ms: Some(crate::common::PATIENT_ELECTION_MS),
             ..Settings::default()

@@ -13,7 +13,7 @@ use std::process::Command;
 /// A cluster of one; HTTP on `port`, peers on the next one.
 fn alone(port: u16, dir: &Path) -> Command {
     let mut command = binary();
-    command.args(["serve", "--name", "n1", "--cluster-state", "new"]);
+    command.args(["serve", "--name", "n1", "--cluster-state", "new", "--insecure-loopback"]);
     command.args(["--http-addr", &format!("localhost:{port}")]);
     command.args(["--initial-members", &format!("n1=127.0.0.1:{}", port + 1)]);
     command.arg("--data-dir").arg(dir);

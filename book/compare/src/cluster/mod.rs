@@ -175,6 +175,8 @@ impl Cluster {
             command.args(["--initial-cluster", &members("http://")]);
         } else {
             command.args(["serve", "--name", &name, "--cluster-state", state]);
+            // A variable, because a released binary would reject the flag.
+            command.env("HOLDFAST_INSECURE_LOOPBACK", "true");
             command.arg(format!("--http-addr={}", self.client_address(n)));
             command.args([
                 format!("--peer-addr={peer}"),

@@ -54,6 +54,7 @@ fn single(directory: &TempDir) -> Builder {
     let builder = Builder::new("n1", directory.path()).http_addr("127.0.0.1:0");
     builder
         .initial_members([("n1", "127.0.0.1:0")])
+        .insecure_loopback(true)
         .bootstrap(true)
         .timeout(Duration::from_secs(60))
 }

@@ -74,7 +74,7 @@ impl Cluster {
         command.args(["--brokers", &all(7900), "--initial-members", &all(7700)]);
         command.args(["--http-addr", &format!("{net}.{node}:7600"), "--cluster-state", "new"]);
         let guard = if node == 1 { self.guard } else { "on" };
-        command.args(["--guard", guard, "--stop-with-stdin"]);
+        command.args(["--guard", guard, "--stop-with-stdin", "--insecure-loopback"]);
         command.args(["--election-min-ms", &self.election.as_millis().to_string()]);
         let log = File::create(self.data(node).with_extension("log")).expect("a log");
         let child = command.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");

@@ -107,6 +107,13 @@ impl Builder {
         self
     }
 
+    /// Gives every caller on this machine full access to the HTTP API, until the cluster has an administrator. That
+    /// includes other accounts, and the clients of a local proxy. The methods of [`Node`] do not need it.
+    pub fn insecure_loopback(mut self, insecure_loopback: bool) -> Self {
+        self.file.settings.insecure_loopback = Some(insecure_loopback);
+        self
+    }
+
     /// The heartbeat interval and the shortest election timeout. The defaults are 50 and 150 milliseconds.
     pub fn timing(mut self, heartbeat: Duration, election: Duration) -> Self {
         let settings = &mut self.file.settings;

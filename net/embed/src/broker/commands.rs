@@ -178,8 +178,8 @@ impl Node {
         let attempt = |within| async move {
             let (service, deadline) = (Service::new(self.inner.clone()), clock::instant() + within);
             let secret = self.inner.auth().access_file().secret().to_owned();
-            let origin = Origin { address: None, is_local: true };
-            let credentials = Credentials::new(PresentedCredentials::Token(secret), origin);
+            let credentials =
+                Credentials::new(PresentedCredentials::Token(secret), Origin::default());
             let mut cx = service.authenticate(credentials, Need::Current, within).await?;
             let audit = action
                 .map(|it| service.audit_request(&mut cx, format!("{it} for the embedded broker")));

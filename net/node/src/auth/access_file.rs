@@ -27,7 +27,8 @@ const BYTES_MAX: u64 = 1 << 20;
 pub(crate) enum Policy {
     /// No caller: there is no administrator, and the cluster is open.
     Nobody,
-    /// Callers from other hosts.
+    /// Every caller, except local ones on a node with `insecure_loopback`. There is no administrator, so only the
+    /// secret in the data directory is accepted.
     #[default]
     Strangers,
     /// Every caller.
@@ -44,7 +45,7 @@ pub struct LocalAccess {
     /// The last known policy. After a restart it applies until the node can read the current one.
     #[serde(default)]
     pub(crate) asks: Policy,
-    /// This node bootstraps a cluster that other hosts can reach, and has not committed its policy yet.
+    /// This node bootstraps a cluster whose members must authenticate each other, and has not committed its policy yet.
     #[serde(default)]
     pub(crate) founds: bool,
     /// The node's TLS files, so that commands with `--data-dir` need no TLS flags.

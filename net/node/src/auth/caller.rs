@@ -209,7 +209,7 @@ fn no_users_yet() -> Error {
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     pub address: Option<IpAddr>,
-    /// True if the connection's addresses show that the caller is on this machine.
+    /// True if the connection comes from this machine. A local proxy may have opened it for a caller elsewhere.
     pub is_local: bool,
 }
 

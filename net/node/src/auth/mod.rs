@@ -259,21 +259,13 @@ impl Auth {
         }
         match policy.await? {
             Policy::Nobody => Ok(Arc::new(Caller::trusted(Principal::Anybody))),
-            Policy::Strangers if from.is_local => Ok(Arc::new(Caller::trusted(Principal::Anybody))),
-            Policy::Strangers => Err(self.no_administrator()),
+            // An address is no credential: other accounts and the clients of a proxy have the same one.
+            Policy::Strangers if from.is_local && node.config().insecure_loopback => {
+                Ok(Arc::new(Caller::trusted(Principal::Anybody)))
+            }
+            Policy::Strangers => Err(no_administrator(node.config())),
             Policy::Everybody => Box::pin(self.user(node, credentials, from)).await,
         }
-    }
-
-    /// Returns the error for a remote caller while the cluster has no administrator.
-    pub(crate) fn no_administrator(&self) -> Error {
-        let dir = self.access_file().dir().display().to_string();
-        unauthenticated(format!(
-            "this cluster has no administrator yet, so it only serves callers on a member's own machine. On a \
-             member, run `holdfast user add NAME --admin --data-dir {dir}`. To give every caller full access \
-             instead, run `holdfast cluster open --data-dir {dir}`"
-        ))
-        .with(NO_ADMINISTRATOR, true)
     }
 
     async fn user(
@@ -397,6 +389,25 @@ fn holder(view: &View, digest: &[u8; 32]) -> Result<Option<TokenHolder>, RecordE
         let who = Principal::User { name: token.user, id: user.id, by_password: false };
         TokenHolder { caller: Arc::new(Caller { who, grants }), expires_ms: token.expires_ms }
     }))
+}
+
+/// Returns the error of a closed cluster that has no administrator.
+fn no_administrator(config: &Config) -> Error {
+    let dir = config.data_dir.display();
+    let local_access = match config.insecure_loopback {
+        true => "only serves callers on this node's own machine".to_owned(),
+        false => format!(
+            "only accepts the secret in a member's data directory. Commands on this node's machine use it if you set \
+             HOLDFAST_DATA_DIR={dir}. To give every caller on that machine full access, restart the node with the \
+             setting insecure_loopback (HOLDFAST_INSECURE_LOOPBACK=true for `holdfast serve`)"
+        ),
+    };
+    unauthenticated(format!(
+        "this cluster has no administrator yet, so it {local_access}. To create an administrator, run \
+         `holdfast user add NAME --admin --data-dir {dir}` there. To give every host full access instead, run \
+         `holdfast cluster open --data-dir {dir}`"
+    ))
+    .with(NO_ADMINISTRATOR, true)
 }
 
 fn unauthenticated(why: impl Into<String>) -> Error {

@@ -138,6 +138,8 @@ pub struct Config {
     pub token: Option<Token>,
     /// Whether traffic beyond loopback may be unencrypted.
     pub insecure_plaintext: bool,
+    /// Whether callers on this machine have full access until the cluster has an administrator.
+    pub insecure_loopback: bool,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// Entries between snapshots.

@@ -47,6 +47,10 @@ pub struct Settings {
     /// Allow unencrypted traffic beyond loopback on both ports, for example inside a service mesh [default: false]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_INSECURE_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = clap::builder::BoolishValueParser::new()))]
     pub insecure_plaintext: Option<bool>,
+    /// Until the cluster has an administrator, give full access to every caller on this machine. That includes other
+    /// accounts, and the clients of a local proxy [default: false]
+    #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_INSECURE_LOOPBACK", num_args = 0..=1, default_missing_value = "true", require_equals = true, value_parser = clap::builder::BoolishValueParser::new()))]
+    pub insecure_loopback: Option<bool>,
     /// Heartbeat interval; a bare number is milliseconds [default: 50ms]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_HEARTBEAT_MS", value_name = "TIME", value_parser = duration::millis))]
     #[serde(default, deserialize_with = "duration::deserialize")]
@@ -108,8 +112,9 @@ macro_rules! keys {
 }
 
 keys!(name data_dir http_addr http_advertise peer_addr initial_members cluster_state peer_token_file
-    insecure_peers insecure_plaintext heartbeat_ms election_min_ms election_max_ms snapshot_entries
-    kept_entries segment_bytes scrub_mib_per_s write_timeout_ms http_connections log_format log);
+    insecure_peers insecure_plaintext insecure_loopback heartbeat_ms election_min_ms election_max_ms
+    snapshot_entries kept_entries segment_bytes scrub_mib_per_s write_timeout_ms http_connections
+    log_format log);
 
 impl Settings {
     /// Reads a file; its tables are left out.

@@ -13,9 +13,10 @@ use holdfast_fsm::Command;
 use holdfast_host::peer::is_loopback;
 use std::time::Duration;
 
-/// True if other hosts can connect to the node's API.
-pub(crate) fn is_reachable(config: &Config) -> bool {
-    !is_loopback(&config.http_addr)
+/// True if the node's API admits the other members only with credentials. They need none if they are all on this
+/// machine, and the node trusts it.
+pub(crate) fn authenticates_members(config: &Config) -> bool {
+    !(config.insecure_loopback && is_loopback(&config.http_addr))
 }
 
 /// Commits the policy of a cluster that this node has bootstrapped. Returns false if that is still to be done.
@@ -28,19 +29,19 @@ pub(crate) async fn settle_policy(node: &Node, within: Duration) -> bool {
     !is_due()
 }
 
-/// Gives members without a peer token their secret, in a cluster that was upgraded, restored or moved off loopback.
+/// Gives members without a peer token their secret, in a cluster that was upgraded, restored or reconfigured.
 ///
 /// The record names no policy, because nobody has decided on one.
 pub(crate) async fn provide_secret(node: &Node, within: Duration) {
     let config = node.config();
-    let needs_secret = config.token.is_none() && is_reachable(config);
+    let needs_secret = config.token.is_none() && authenticates_members(config);
     if needs_secret && matches!(node.auth().stored_state(node).await, Some(None)) {
         ensure_secret(node, within).await;
     }
 }
 
-/// Commits the members' secret unless it exists. An open cluster, or one on loopback, needs it only once a member
-/// compares a copy.
+/// Commits the members' secret unless it exists. An open cluster, or one that trusts loopback, needs it only once a
+/// member compares a copy.
 pub(super) async fn ensure_secret(node: &Node, within: Duration) {
     let Some(stored) = node.auth().stored_state(node).await else { return };
     let has_secret = stored.as_ref().is_some_and(|it| it.record.members.is_some());

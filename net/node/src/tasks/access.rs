@@ -5,7 +5,7 @@ use super::runner::blocking;
 use crate::auth::Auth;
 use crate::auth::access_file::Certificates;
 use crate::config::Config;
-use crate::node::policy::{is_reachable, provide_secret, settle_policy};
+use crate::node::policy::{authenticates_members, provide_secret, settle_policy};
 use crate::node::{Node, Phase};
 use holdfast_env as env;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 impl Auth {
     /// Records durably that this node is bootstrapping a cluster. Call it on a thread that may block.
     pub(crate) fn on_bootstrap(&self, config: &Config) {
-        if is_reachable(config) {
+        if authenticates_members(config) {
             self.access_file().contents.founds = true;
             self.write_access_file();
         }

@@ -417,8 +417,9 @@ impl Access {
         let claim = |caller| Claim { caller, ..request.claim(Right::All(Vec::new())) };
         let login =
             claim(Caller::Password(self.name.clone(), self.password.clone().unwrap_or_default()));
-        let (is_off, is_local) = (!has_administrator(log, index), self.flag == Some(true));
-        let is_admitted = is_off && is_local || login.holds_at(world, log, index);
+        let is_off = !has_administrator(log, index);
+        // Some logins come from the node's own machine, which grants them nothing.
+        let is_admitted = login.holds_at(world, log, index);
         let Some(token) = response["token"].as_str() else {
             return if response == "denied" { !is_admitted } else { is_admitted && is_off };
         };

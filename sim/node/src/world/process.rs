@@ -61,6 +61,7 @@ impl World {
                 .map(|digit| Token::parse(&digit.to_string().repeat(32)).expect("it is valid")),
             // TLS is not simulated.
             insecure_plaintext: true,
+            insecure_loopback: false,
             timing: setup.timing,
             snapshot_entries: setup.snapshot_entries,
             kept_entries: setup.kept_entries,

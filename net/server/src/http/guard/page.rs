@@ -81,7 +81,8 @@ fn names_foreign_host(request: &Request, advertised_url: &str) -> bool {
 #[must_use]
 pub(crate) struct Page {
     may_be_rebound: bool,
-    /// The request comes from this machine, but names a foreign host. A page's reads show nothing else of a rebinding.
+    /// The node would trust the request's address, but it names a foreign host. A page's reads show nothing else of a
+    /// rebinding.
     is_for_foreign_host: bool,
     connection: Origin,
 }
@@ -107,9 +108,11 @@ impl Page {
             // A page of another site cannot set the header.
             PresentedCredentials::Token(_) | PresentedCredentials::Member { .. } => false,
         };
+        let is_trusted = is_local && service.trusts_loopback();
         let page = Self {
             may_be_rebound: is_local && site == Site::SameName,
-            is_for_foreign_host: is_local && names_foreign_host(request, service.advertised_url()),
+            is_for_foreign_host: is_trusted
+                && names_foreign_host(request, service.advertised_url()),
             connection: remote.origin,
         };
         if is_rejected { Err(rejection()) } else { Ok(page) }
