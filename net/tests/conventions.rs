@@ -173,8 +173,9 @@ fn conventions_hold_against_a_node() {
 
     let dump = r#"{"kvs": [{"key": "YXBw", "value": "eA=="}, {"key": "bmV3", "value": "eA=="}]}"#;
     let keys = ok("kv ls");
-    let import = done(&as_user("alice", "kv import-etcd --dry-run", dump));
-    assert!(import.starts_with("would import 1 key\nwould skip 1 key"), "{import}");
+    let import =
+        done(&as_user("alice", "kv import-etcd --dry-run --overwrite --other-keys keep", dump));
+    assert!(import.starts_with("would import 2 keys"), "{import}");
     assert_eq!(ok("kv del --prefix ap --dry-run"), ok("kv ls ap"));
     assert_eq!(ok("kv del --prefix _holdfast --dry-run").trim(), "no keys");
     assert_eq!(ok("kv del app --dry-run").trim(), "would delete key app");

@@ -163,7 +163,15 @@ impl Service {
             if let MvccAnswer::Rejected(why) =
                 MvccAnswer::decode(&answer).map_err(|e| undecodable(at, &e))?
             {
-                return Err(why.into());
+                return Err(match why {
+                    // Its usual message is about keys and values.
+                    Rejection::RequestTooLarge => Error::too_large(format!(
+                        "the revision {last} is too high, or this cluster has skipped revisions too often; \
+                         check the revision, or import into a new cluster"
+                    ))
+                    .into(),
+                    why => why.into(),
+                });
             }
             index = at.index.0;
             require_applied(node, index)?;
