@@ -14,6 +14,9 @@ use std::path::PathBuf;
 
 /// The common name of the CA.
 const AUTHORITY_NAME: &str = "Holdfast members";
+/// The longest name in DNS, and the longest part between two dots. Clients accept no certificate for a longer one.
+const HOST_MAX: usize = 253;
+const LABEL_MAX: usize = 63;
 
 #[derive(Subcommand)]
 pub(super) enum CertCommand {
@@ -86,6 +89,11 @@ fn certified_host(text: &str) -> Result<String, String> {
     };
     if at.is_any() {
         return Err(format!("others cannot connect to {text}; give the host that they use"));
+    }
+    if at.host.len() > HOST_MAX || at.host.split('.').any(|label| label.len() > LABEL_MAX) {
+        return Err(format!(
+            "a host name has at most {HOST_MAX} characters, and {LABEL_MAX} between two dots"
+        ));
     }
     Ok(at.host)
 }

@@ -104,6 +104,8 @@ fn an_existing_authority_is_never_replaced() {
     rejects("n1", "NAME=HOST");
     rejects("n1=https://10.0.0.1", "no host name");
     rejects("n1=0.0.0.0", "cannot connect");
+    rejects(&format!("n1={}.example", "a".repeat(64)), "63 between two dots");
+    rejects(&format!("n1={}example", "a.".repeat(124)), "at most 253");
     rejects("--ttl=9999d", "3650d");
     write(&dir.join("ca.crt"), &Authority::new().pem);
     rejects("n1=10.0.0.1", "another tool");
