@@ -2,8 +2,9 @@
 
 use crate::common::{
     Cluster, InFlight, PATIENCE, Testbed, address, binary, block_on, disk, eventually, holdfast,
-    http, http_with, kill, listens, patient_options, sleep, stderr,
+    http, http_with, kill, listens, patient_options, send_raw, sleep, stderr,
 };
+use base64ct::{Base64, Encoding};
 use bytes::Bytes;
 use holdfast_client::{Client, Error, Level};
 use holdfast_env as env;
@@ -12,6 +13,7 @@ use hyper::Method;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::assert_matches;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -255,18 +257,100 @@ fn a_lagging_node_gives_a_demoted_administrator_nothing_new() {
         let roles = format!("/v1/users/bob{round}/roles");
         let requests = while_n3_is_paused(&trio, &alice, || {
             done(n1, &alice, "PUT", &roles, "{}");
-            let mut requests = vec![
+            [
+                send(n3, Some(&bob), "PUT", "/v1/kv/late", "x"),
                 send(n3, Some(&bob), "PUT", &roles, ADMIN),
                 send(n3, Some(&bob), "GET", "/v1/kv?level=linearizable", ""),
                 send(n3, Some(&bob), "GET", "/v1/export", ""),
-            ];
-            if round == 0 {
-                sleep(TOO_OLD);
-                requests.push(send(n3, Some(&bob), "PUT", "/v1/kv/late", "x"));
-            }
-            requests
+            ]
         });
         requests.into_iter().for_each(InFlight::assert_rejected);
+    }
+    assert_absent(&trio, &alice, "late");
+}
+
+#[test]
+fn a_revocation_is_confirmed_only_once_it_holds_on_every_member() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    let alice = secure(&trio);
+    let n1 = trio.port;
+    let n3 = trio.port + 2;
+    let password = r#"{"password":"another secret"}"#;
+    let revocations = [
+        ("DELETE", "/v1/tokens/TOKEN", ""),
+        ("DELETE", "/v1/users/NAME", ""),
+        ("PUT", "/v1/users/NAME/password", password),
+        ("PUT", "/v1/users/NAME/roles", "{}"),
+        ("PUT", "/v1/roles/NAME", r#"{"grants":[]}"#),
+    ];
+    for (number, (method, path, body)) in revocations.into_iter().enumerate() {
+        let name = format!("app{number}");
+        done(n1, &alice, "PUT", &format!("/v1/roles/{name}"), r#"{"grants":["write:keys:*"]}"#);
+        let new = format!(r#"{{"roles":["{name}"],"password":"the first secret"}}"#);
+        done(n1, &alice, "PUT", &format!("/v1/users/{name}"), &new);
+        let basic = Base64::encode_string(format!("{name}:the first secret").as_bytes());
+        let login = done(n1, &format!("Authorization: Basic {basic}"), "POST", "/v1/tokens", "{}");
+        let app = bearer(login["token"].as_str().expect("a token"));
+        let path =
+            path.replace("NAME", &name).replace("TOKEN", login["id"].as_str().expect("an id"));
+        done(n3, &app, "PUT", "/v1/kv/early", "x");
+        let late = while_n3_is_paused(&trio, &alice, || {
+            let started = env::clock::instant();
+            done(n1, &alice, method, &path, body);
+            assert!(env::clock::since(started) >= Duration::from_secs(3), "{method} {path}");
+            send(n3, Some(&app), "PUT", "/v1/kv/late", "x")
+        });
+        late.assert_rejected();
+    }
+    assert_absent(&trio, &alice, "late");
+
+    n3_follows(&trio, &alice);
+    let started = env::clock::instant();
+    done(n1, &alice, "DELETE", "/v1/users/app0", "");
+    assert!(env::clock::since(started) < Duration::from_secs(1), "responsive members cost no wait");
+}
+
+#[test]
+fn closing_a_cluster_and_its_first_administrator_wait_for_a_silent_member() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    let owner = owner(&trio.data(0));
+    done(trio.port, &owner, "POST", "/v1/members/n1/lead", "");
+    done(trio.port, &owner, "PUT", "/v1/access", r#"{"strangers":"allowed"}"#);
+    kill(trio.node(2).pid(), Signal::STOP);
+    for (path, body) in [("/v1/access", r#"{"strangers":"refused"}"#), ("/v1/users/alice", ADMIN)] {
+        let started = env::clock::instant();
+        done(trio.port, &owner, "PUT", path, body);
+        assert!(env::clock::since(started) >= Duration::from_secs(3), "{path}");
+    }
+    kill(trio.node(2).pid(), Signal::CONT);
+}
+
+#[test]
+fn a_write_whose_body_arrives_after_a_revocation_is_rejected() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    let alice = secure(&trio);
+    done(trio.port, &alice, "POST", "/v1/cluster/etcd", "");
+    // The key of etcd's request is `late` in Base64.
+    for (request, body) in [("PUT /v1/kv/late", "x"), ("POST /v3/kv/put", r#"{"key":"bGF0ZQ=="}"#)]
+    {
+        let bob = bearer(&user(trio.port, &alice, "bob", ADMIN));
+        let length = body.len();
+        let head = format!(
+            "{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{bob}\r\ncontent-length: {length}\r\n\r\n"
+        );
+        let mut stream = send_raw(trio.port, head.as_bytes());
+        sleep(Duration::from_millis(100));
+        done(trio.port, &alice, "DELETE", "/v1/users/bob", "");
+        stream.write_all(body.as_bytes()).expect("the node reads");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("the node responds");
+        assert!(response.starts_with("HTTP/1.1 401"), "{request}: {response}");
     }
     assert_absent(&trio, &alice, "late");
 }

@@ -2,7 +2,7 @@
 
 use super::Age;
 use super::Service;
-use super::freshness::{self, Need, access_changes};
+use super::freshness::{self, BARRIER_TIMEOUT, Need, access_changes};
 use super::idempotency::IdempotencyKey;
 use holdfast_host::clock;
 use holdfast_node::auth::PresentedCredentials;
@@ -236,7 +236,13 @@ impl Service {
     }
 
     /// Fails if the caller has lost a right since it was authenticated.
+    ///
+    /// A protocol must call this once the body of a write has arrived. Otherwise a client could hold the body back until
+    /// after a revocation.
     pub async fn recheck(&self, cx: &Context) -> Result<(), Error> {
+        if cx.met >= Need::Recent {
+            Need::Recent.meet(&self.node, BARRIER_TIMEOUT).await?;
+        }
         cx.recheck(&self.node).await
     }
 

@@ -4,7 +4,8 @@
 //! revocation, so every request has a [`Need`], and a node that cannot meet it rejects the request as unavailable.
 //!
 //! Invariant: a revoked right reads no data committed after the revocation, and changes nothing once
-//! `WRITE_AGE_MAX` has passed. In a pipeline that bound also applies to linearizable reads.
+//! `WRITE_AGE_MAX` has passed. In a pipeline that bound also applies to linearizable reads. The response to a
+//! revocation relies on it, see `users/confirmation.rs`.
 
 use holdfast_consensus::fault::Refusal;
 use holdfast_consensus::message::Outcome;

@@ -445,6 +445,14 @@ fn misplaced(name: &str, cluster: Option<&str>, found: &LocalStatus) -> Option<S
     foreign.then(|| format!("is answered by a node of cluster {}", theirs.unwrap_or_default()))
 }
 
+/// The index that another member has applied. `None` unless that very member responds.
+pub(crate) async fn applied_index(node: &Node, seat: &Seat) -> Option<u64> {
+    let word = node.sign_request(&Method::GET, LOCAL).await;
+    let found = fetch(node, seat.http.as_deref()?, word).await.ok()?.status.member;
+    let id = seat.id?.to_string();
+    found.applied.filter(|_| found.member == id)
+}
+
 async fn fetch(
     node: &Node,
     endpoint: &str,

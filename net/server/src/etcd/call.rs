@@ -223,8 +223,13 @@ impl Call {
         let identified = service.authenticate(credentials, need, service.timeout(barrier_ms)).await;
         match self.page.admit(identified) {
             Ok(cx) => Ok(cx.with_timeout(timeout_ms)),
-            Err(why) => Err((self.rejection)(self.note_rejection(why).not_committed())),
+            Err(why) => Err(self.reject(why)),
         }
+    }
+
+    /// The status of a call whose caller could not be identified.
+    fn reject(&self, why: Error) -> Status {
+        (self.rejection)(self.note_rejection(why).not_committed())
     }
 
     /// Counts the error if it rejects credentials.
@@ -245,6 +250,10 @@ impl Call {
     pub(super) async fn accept<M: Message>(&mut self, need: Need) -> Result<(Context, M)> {
         let cx = self.authenticate(need).await?;
         let bytes = self.read(LARGE_MAX).await?;
+        // The service checks a read again itself, after it has run.
+        if !self.is_read {
+            self.api.service.recheck(&cx).await.map_err(|why| self.reject(why))?;
+        }
         Ok((cx, self.api.incoming(self.format.decode(&bytes)?)?))
     }
 

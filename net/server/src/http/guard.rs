@@ -32,8 +32,8 @@ use std::borrow::Cow;
 pub(crate) const REFUSED: &str = holdfast_service::UNAUTHORIZED;
 
 tokio::task_local! {
-    /// The context of the request whose handler is running.
-    static CONTEXT: Context;
+    /// The service and the context of the request whose handler is running.
+    static CONTEXT: (Service, Context);
 }
 
 /// The context of the request.
@@ -92,7 +92,7 @@ async fn handle<F: Future<Output = Response>>(
 ) -> Result<Response, ApiError> {
     let pending = conditions::check(route, request.headers())?;
     let is_read = need != Need::LastKnown && (route.method.is_safe() || need == Need::Read);
-    let response = CONTEXT.scope(cx.clone(), next(request)).await;
+    let response = CONTEXT.scope((service.clone(), cx.clone()), next(request)).await;
     if is_read && response.status() != StatusCode::FORBIDDEN {
         service.recheck(cx).await?;
     }
@@ -247,8 +247,17 @@ fn topic_in(path: &str) -> String {
 
 /// The context of the request whose handler is running.
 pub(crate) fn context() -> Result<Context, ApiError> {
-    let missing = |_| ApiError::internal("a request has reached its handler without a caller");
-    CONTEXT.try_with(Context::clone).map_err(missing)
+    CONTEXT.try_with(|(_, cx)| cx.clone()).map_err(no_caller)
+}
+
+/// Fails if the caller of the running handler has lost a right since its headers arrived.
+pub(super) async fn recheck() -> Result<(), ApiError> {
+    let (service, cx) = CONTEXT.try_with(Clone::clone).map_err(no_caller)?;
+    Ok(service.recheck(&cx).await?)
+}
+
+fn no_caller<E>(_: E) -> ApiError {
+    ApiError::internal("a request has reached its handler without a caller")
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! An ambiguous or partly unsupported request is rejected.
 
 use super::preconditions::{conditional_read, preconditions};
-use super::{ApiError, BODY_MAX};
+use super::{ApiError, BODY_MAX, guard};
 use crate::sending::with_common_headers;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -144,7 +144,7 @@ fn check_write_headers(headers: &HeaderMap) -> Result<(), ApiError> {
 }
 
 /// Reads a request's body within limits of time and size. Handlers call it last, so the body of a
-/// rejected or oversized request is never read.
+/// rejected or oversized request is never read. The caller must still have its rights when the body has arrived.
 pub(super) async fn read_body(
     body: Body,
     max_bytes: usize,
@@ -154,7 +154,7 @@ pub(super) async fn read_body(
         return Err(larger);
     }
     match env::timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
-        Ok(Ok(bytes)) => Ok(bytes),
+        Ok(Ok(bytes)) => guard::recheck().await.map(|()| bytes),
         Ok(Err(e)) if is_too_long(&e) => Err(larger),
         Ok(Err(e)) => Err(ApiError::invalid(format!("the body cannot be read: {e}"))),
         Err(_) => Err(ApiError::new(
