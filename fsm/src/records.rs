@@ -30,6 +30,7 @@
 //! | `remotes/head` | the salt; rewritten with every change to remotes or feeds |
 //! | `remotes/remote/NAME` | JSON: a remote |
 //! | `remotes/feed/NAME/HASH` | JSON: a feed |
+//! | `deleted-streams/NAME` | in the streams group: in decimal, the incarnation of the first stream with this name, once its deletion was requested |
 //! | `ttl/of/KEY` | the log time at which KEY expires, as 16 hexadecimal digits |
 //! | `ttl/at/TIME/KEY` | the expiry queue, ordered by that time |
 //! | `topics/`, `mvcc/`, `streams/` | see `records/details.rs`, `mvcc/layout.rs` and `records/streams.rs` |

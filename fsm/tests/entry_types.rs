@@ -4,6 +4,9 @@ use crate::common::*;
 use holdfast_consensus::traits::StateMachine;
 use holdfast_consensus::{Body, Index};
 use holdfast_fsm::command::{Envelope, kind};
+use holdfast_fsm::streams::DELETED_PREFIX;
+use holdfast_fsm::topics::{DeleteUnaltered, TopicCommand};
+use holdfast_fsm::transaction::{Operation, Transaction};
 use holdfast_fsm::{Command, Metastore};
 use holdfast_log::MemDisk;
 
@@ -15,7 +18,7 @@ fn undecodable(kind: u16) -> Vec<u8> {
         1013 => done(6),
         1014 => done(2),
         1015 | 1019 => vec![1, 0, 0, 0],
-        1016..=1018 | 1020 | 1022 | 1024 | 1025 => done(9),
+        1016..=1018 | 1020 | 1022 | 1024 | 1025 | 1028 => done(9),
         1023 | 1027 => vec![0; 8],
         _ => panic!("add the response of type {kind}"),
     }
@@ -53,4 +56,18 @@ fn leader_judges_the_write_of_a_key_without_decoding_it() {
         });
         assert_eq!(allocations.count_total, 0, "{command:?}");
     }
+}
+
+#[test]
+fn full_disk_accepts_every_entry_that_a_deletion_needs() {
+    let view = fresh().view();
+    let frees = |command| Metastore::<MemDisk>::frees_in(&view, &command);
+    let put = |key: String| {
+        let then = vec![Operation::Put { key: key.into(), value: bytes("1"), ttl_ms: None }];
+        Transaction { then, ..Transaction::default() }.encode(None, 1).unwrap()
+    };
+    assert!(frees(put(format!("{DELETED_PREFIX}orders"))));
+    assert!(!frees(put("orders".to_owned())));
+    let delete = DeleteUnaltered { name: "orders".to_owned(), incarnation: 1, version: 1 };
+    assert!(frees(TopicCommand::Delete(delete).encode(None, 1).unwrap()));
 }

@@ -15,8 +15,8 @@ use holdfast_fsm::policy::{Compatibility, PolicyChange, TopicPolicy};
 use holdfast_fsm::reap::{self, Reap};
 use holdfast_fsm::records::*;
 use holdfast_fsm::topics::{
-    AddSchema, AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner,
-    TopicRule, Visibility,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, TopicAnswer, TopicChange, TopicCommand,
+    TopicOwner, TopicRule, Visibility,
 };
 use holdfast_fsm::transaction::{
     Compare, IdempotencyTicket, Operation, Outcome, Transaction, TransactionAnswer, TransactionRule,
@@ -196,7 +196,7 @@ fn records() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-fn topic_commands() -> [(&'static str, TopicCommand); 3] {
+fn topic_commands() -> [(&'static str, TopicCommand); 4] {
     let (name, incarnation) = ("orders".to_owned(), 258);
     let change = TopicChange {
         partitions: Some(12),
@@ -225,6 +225,10 @@ fn topic_commands() -> [(&'static str, TopicCommand); 3] {
             }),
         ),
         (
+            "delete-unaltered-topic",
+            TopicCommand::Delete(DeleteUnaltered { name: name.clone(), incarnation, version: 259 }),
+        ),
+        (
             "add-schema",
             TopicCommand::AddSchema(AddSchema { name, incarnation, document: bytes("{}") }),
         ),
@@ -232,7 +236,7 @@ fn topic_commands() -> [(&'static str, TopicCommand); 3] {
     ]
 }
 
-fn topic_answers() -> [(&'static str, TopicAnswer); 12] {
+fn topic_answers() -> [(&'static str, TopicAnswer); 13] {
     [
         ("topic-whole-created", TopicAnswer::Created { incarnation: 258 }),
         ("topic-whole-exists", TopicAnswer::Exists { incarnation: 258 }),
@@ -246,6 +250,7 @@ fn topic_answers() -> [(&'static str, TopicAnswer); 12] {
         ("topic-invalid-record-bytes", TopicAnswer::Invalid(TopicRule::RecordBytes)),
         ("topic-invalid-schemas-total", TopicAnswer::Invalid(TopicRule::SchemasTotal)),
         ("topic-undecodable", TopicAnswer::Undecodable),
+        ("topic-deleted-unaltered", TopicAnswer::Deleted { incarnation: 258 }),
     ]
 }
 

@@ -9,8 +9,8 @@ use holdfast_fsm::checked::{CheckedCommand, TopicOperation, TopicState};
 use holdfast_fsm::policy::Compatibility;
 use holdfast_fsm::records::TOPICS_PREFIX;
 use holdfast_fsm::topics::{
-    AddSchema, AlterTopic, CreateWhole, SCHEMA_MAX, SCHEMA_VERSIONS_MAX, SCHEMAS_BYTES_MAX,
-    TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule, Visibility,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, SCHEMA_MAX, SCHEMA_VERSIONS_MAX,
+    SCHEMAS_BYTES_MAX, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule, Visibility,
 };
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{Answer, Command, CreateTopic, Metastore, OnceAnswer, Ticket};
@@ -65,6 +65,27 @@ fn topic(machine: &Machine) -> WholeTopic {
 /// Rows under keys that belong to topics.
 fn rows(machine: &Machine) -> usize {
     machine.view().kv_scan(TOPICS_PREFIX.as_bytes(), None, 5000).expect("read").value.len()
+}
+
+#[test]
+fn a_topic_is_deleted_only_in_the_version_that_was_read() {
+    let mut machine = fresh();
+    let delete = |incarnation, version| {
+        TopicCommand::Delete(DeleteUnaltered { name: "a".to_owned(), incarnation, version })
+    };
+    apply_one(&mut machine, None, &create("a"));
+    for (command, expected) in [
+        (alter(1, 1, partitions(9)), TopicAnswer::Altered { incarnation: 1, version: 2 }),
+        (delete(1, 1), TopicAnswer::WrongVersion { current: 2 }),
+        (delete(2, 2), TopicAnswer::WrongIncarnation { current: 1 }),
+        (delete(1, 2), TopicAnswer::Deleted { incarnation: 1 }),
+        (delete(1, 2), TopicAnswer::NotFound),
+    ] {
+        assert_eq!(apply(&mut machine, &command), expected, "{command:?}");
+    }
+    let mut checked = CheckedCommand::from(TopicOperation::Topic(delete(1, 2)));
+    checked.policy.compatibility = Some(Compatibility::Full);
+    assert!(checked.encode(None, 1).is_err(), "an older build could not decode it as type 1024");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Schema compatibility, expected versions and the visibility timeout.
 
-use crate::common::{Dev, InFlight, Testbed, get_json, http_json, stderr, stdout};
+use crate::common::{Dev, InFlight, Testbed, get_json, get_raw, http_json, stderr, stdout};
 use serde_json::{Value, json};
 
 const INTEGER: &str = r#"{"type": "integer"}"#;
@@ -124,32 +124,57 @@ fn only_one_of_several_concurrent_versions_is_added() {
         statuses.sort_unstable();
         assert_eq!(statuses, [201, lost, lost], "{topic}");
     }
-    let add = |n| {
-        InFlight::send(
-            dev.http + n,
-            "POST",
-            "/v1/topics/strict/schemas?timeout_ms=60000",
-            &[],
-            b"true",
-        )
-    };
-    let bodies = [0, 1, 2].map(add).map(|request| request.response().1);
-    assert!(bodies.iter().all(|it| it.contains(r#""schema":3"#)), "equal schemas: {bodies:?}");
-    let once = || {
-        call(&dev, "POST topics/t/schemas", &["If-Match: \"1\"", "Idempotency-Key: \"a\""], INTEGER)
-    };
+    expect(&dev, &[("POST topics", r#"{"name": "plain", "partitions": 1}"#, 201, "")]);
+    for (topic, version) in [("strict", r#""schema":3"#), ("plain", r#""schema":1"#)] {
+        let path = format!("/v1/topics/{topic}/schemas?timeout_ms=60000");
+        let add = |n| InFlight::send(dev.http + n, "POST", &path, &[], b"true");
+        let bodies = [0, 1, 2].map(add).map(|request| request.response().1);
+        assert!(bodies.iter().all(|it| it.contains(version)), "equal schemas: {bodies:?}");
+    }
+    let first_tag = latest_tag(&dev, "t");
+    let condition = format!("If-Match: \"{first_tag}\"");
+    let once =
+        || call(&dev, "POST topics/t/schemas", &[&condition, "Idempotency-Key: \"a\""], INTEGER);
     let first = once();
     assert_eq!((first.0, once()), (201, first), "a retry gets the first response");
 
     let file = dir.path().join("schema.json");
     std::fs::write(&file, NUMBER).expect("written");
-    let add = |latest| {
+    let add = |latest: &str| {
         dev.run(&["schema", "add", "t", file.to_str().expect("text"), "--if-latest", latest])
     };
-    let stale = add("1");
+    let stale = add(&first_tag);
     assert_eq!(stale.status.code(), Some(1));
     assert!(stderr(&stale).contains("latest schema version of topic t is 2"), "{}", stderr(&stale));
-    assert!(stdout(&add("2")).contains("added version 3"));
+    assert!(stdout(&add(&latest_tag(&dev, "t"))).contains("added version 3"));
+    dev.stop();
+}
+
+/// The tag of a topic's latest schema, as the command line lists it. It must equal the `ETag`.
+fn latest_tag(dev: &Dev, topic: &str) -> String {
+    let listed = dev.must(&["schema", "list", topic]);
+    let tag = listed.split_whitespace().next_back().expect("a row").to_owned();
+    let (head, _) = get_raw(dev.http, &format!("/v1/topics/{topic}/schemas/latest"));
+    assert!(head.contains(&format!("etag: \"{tag}\"")), "{listed} {head}");
+    tag
+}
+
+#[test]
+fn the_tag_of_a_schema_matches_no_schema_of_a_recreated_topic() {
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let create = ("POST topics", r#"{"name": "t", "partitions": 1, "schema": true}"#, 201, "");
+    expect(&dev, &[create]);
+    let old = latest_tag(&dev, "t");
+    expect(&dev, &[("DELETE topics/t", "", 200, ""), create]);
+    let request =
+        |line, tag: &str, body| call(&dev, line, &[&format!("If-Match: \"{tag}\"")], body);
+    for outdated in [old.as_str(), "1", "0"] {
+        let (status, why) = request("POST topics/t/schemas", outdated, INTEGER);
+        assert_eq!((status, &why["code"]), (412, &json!("wrong_version")), "{outdated}: {why}");
+    }
+    assert_eq!(request("GET topics/t/schemas/1", &old, "").0, 412);
+    assert_eq!(request("POST topics/t/schemas", &latest_tag(&dev, "t"), INTEGER).0, 201);
     dev.stop();
 }
 

@@ -84,9 +84,9 @@ fn a_request_with_an_unsupported_header_changes_nothing() {
         }
     }
     for (method, path, body) in &every[1..] {
-        // A topic can be deleted by its incarnation, and this one has another.
-        let tag = if path.starts_with("/v1/topics/") { 412 } else { 400 };
-        for (header, status) in [("If-Match: \"1\"", tag), ("If-None-Match: *", 400)] {
+        // The deletion of a topic evaluates both conditions, and they are false.
+        let status = if path.starts_with("/v1/topics/") { 412 } else { 400 };
+        for header in ["If-Match: \"1\"", "If-None-Match: *"] {
             let answer = with(port, method, path, &[header], body);
             assert_eq!(answer.status, status, "{method} {path} {header}");
         }

@@ -66,8 +66,10 @@ fn a_topic_is_deleted_by_its_incarnation() {
     let delete = |headers: &[&str]| http_with(dev.http, "DELETE", "/v1/topics/t", headers, b"");
     for (header, status) in [
         ("If-Match: \"red\"", 412),
-        ("If-None-Match: \"1\"", 400),
-        ("If-Match: \"1\", \"2\"", 400),
+        ("If-None-Match: *", 412),
+        ("If-Match: \"1\", \"2\"", 412),
+        (&format!("If-Match: \"{new}-1\""), 412),
+        (&format!("If-Match: \"{old}-*\""), 412),
         (&format!("If-Match: W/\"{new}\""), 412),
         (&format!("If-Match: \"{new}\""), 200),
         (&format!("If-Match: \"{new}\""), 404),

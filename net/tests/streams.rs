@@ -50,6 +50,70 @@ fn versions_and_cursors_outlive_the_leader_a_snapshot_and_a_kill_of_all() {
 }
 
 #[test]
+fn a_version_of_a_deleted_stream_never_matches_its_successor() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::of_three(dir.path(), &[]);
+    let page = || call(trio.port, "GET", "/s/events", &Value::Null).1;
+    let history = || format!("--history {}", page()["history"].as_str().expect("a history"));
+    let uses = ["read s --after 2", "ack s billing 2", "append s c --expect 2"];
+    said(&trio, "create s");
+    said(&trio, "append s a b");
+    // The first stream with a name needs no more than the version, even after a deletion that has failed.
+    let mut outdated = vec![String::new(), history()];
+    assert_eq!(run(&trio, "delete s --incarnation 1").status.code(), Some(1));
+    assert_eq!(history(), outdated[1]);
+    for line in uses {
+        said(&trio, line);
+    }
+
+    for _ in 0..2 {
+        said(&trio, "delete s");
+        said(&trio, "create s");
+        said(&trio, "append s x y --expect 0");
+        for (line, handle) in uses.iter().flat_map(|line| outdated.iter().map(move |it| (line, it)))
+        {
+            let output = run(&trio, format!("{line} {handle}").trim());
+            let why = stderr(&output);
+            assert!(
+                why.contains("wrong_incarnation") && why.contains("--history"),
+                "{line} {handle}: {why}"
+            );
+        }
+        assert_eq!(said(&trio, "read s --consumer billing --limit 1 --ack"), "x\n");
+        let current = history();
+        for line in uses {
+            said(&trio, &format!("{line} {current}"));
+        }
+        let incarnation = format!("--incarnation {}", page()["incarnation"]);
+        assert_eq!(said(&trio, &format!("read s --after 2 {incarnation}")), "c\n");
+        outdated.extend([current, incarnation]);
+    }
+}
+
+#[test]
+fn a_retry_gets_its_first_response_after_the_stream_was_recreated() {
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let send = |method: &str, path: &str, key: &str, body: &str| {
+        let key = format!("idempotency-key: {key}");
+        http_with(dev.http, method, &format!("/v1/streams/s{path}"), &[&key], body.as_bytes())
+    };
+    let append =
+        || send("POST", "/events", "append", r#"{"events":[{"value":"b"}],"expected_version":1}"#);
+    let delete = || send("DELETE", "", "delete", "");
+    assert_eq!(send("PUT", "", "first", "{}").0, 201);
+    assert_eq!(call(dev.http, "POST", "/s/events", &events(&["a"])).0, 200);
+    let responses = [append(), delete()];
+    assert_eq!(responses.each_ref().map(|it| it.0), [200, 200]);
+    assert_eq!(send("DELETE", "", "missing", "").0, 404);
+    assert_eq!(send("PUT", "", "second", "{}").0, 201);
+    assert_eq!([append(), delete()], responses);
+    assert_eq!(call(dev.http, "GET", "/s", &Value::Null).1["version"], 0);
+    dev.stop();
+}
+
+#[test]
 fn acknowledged_events_are_deleted() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");

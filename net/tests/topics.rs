@@ -1,8 +1,8 @@
 //! Altering topics through the command line and HTTP.
 
 use crate::common::{
-    Dev, PATIENCE, Testbed, eventually, get_json, http, http_json, kill, parse_json, send_raw,
-    stderr, stdout,
+    Cluster, Dev, InFlight, PATIENCE, Testbed, eventually, get_json, http, http_json, kill,
+    parse_json, send_raw, stderr, stdout,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -119,9 +119,55 @@ fn a_topic_is_altered_only_if_its_etag_matches() {
     }
     assert_eq!(http(port, "PUT", "/v1/kv/_holdfast/topics/grown", b"x").0, 403);
     assert_eq!(http(port, "GET", "/v1/kv/_holdfast/topics/grown", b"").0, 403);
-    // The ETag from its creation still identifies this incarnation.
-    assert_eq!(ask("DELETE", &[&first], "").0, 200);
+
+    for outdated in [&first, &second] {
+        assert_eq!(ask("DELETE", &[outdated], "").0, 412, "{outdated}");
+    }
+    assert_ne!(
+        get_json(port, "/v1/status")["entry_types"]["used"],
+        1028,
+        "a downgrade is still possible"
+    );
+    let current = format!("If-Match: \"{incarnation}-{}\"", ask("GET", &[], "").1["version"]);
+    let delete = || ask("DELETE", &[&current, "Idempotency-Key: d"], "");
+    let deleted = delete();
+    assert_eq!((deleted.0, &deleted.1["incarnation"]), (200, &incarnation.into()), "{deleted:?}");
+    assert!(watched(port, "delete_topic").contains(r#"{"delete_topic":{"name":"a"}}"#));
     assert_eq!(http(port, "POST", "/v1/topics", br#"{"name":"a","partitions":1}"#).0, 201);
-    assert_eq!(ask("DELETE", &[&second], "").0, 412);
+    assert_eq!(delete(), deleted, "a retry gets the first response");
+    assert_eq!(ask("DELETE", &[&current], "").0, 412);
     dev.stop();
+}
+
+#[test]
+fn a_delete_and_an_alteration_with_the_same_tag_never_both_succeed() {
+    let _testbed = Testbed::start();
+    let (_dir, dev) = Dev::temporary(3, &[]);
+    for round in 0..6 {
+        let name = format!("t{round}");
+        let created = dev.json(&["topic", "create", &name, "--json"]);
+        let condition = format!("If-Match: \"{}\"", created["incarnation"]);
+        let path = format!("/v1/topics/{name}");
+        let send = |node: u16, method, body| {
+            InFlight::send(dev.http + node % 3, method, &path, &[&condition], body)
+        };
+        let requests =
+            [send(round, "PATCH", &br#"{"partitions": 9}"#[..]), send(round + 1, "DELETE", b"")];
+        let statuses = requests.map(InFlight::status);
+        assert!([[200, 412], [404, 200]].contains(&statuses), "{statuses:?}");
+    }
+    dev.stop();
+}
+
+#[test]
+fn a_delete_by_tag_waits_for_a_member_of_the_previous_release() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let trio = Cluster::with_flags_on_n3(dir.path(), &["--upgrade-entry-types", "1027"]);
+    let incarnation = trio.json(&["topic", "create", "t", "--json"])["incarnation"].to_string();
+    let condition = format!("If-Match: \"{incarnation}\"");
+    let (status, why) = http_json(trio.port, "DELETE", "/v1/topics/t", &[&condition], "");
+    assert_eq!((status, &why["older_member"]), (503, &json!("n3")), "{why}");
+    trio.must(&["topic", "alter", "t", "--partitions", "9"]);
+    trio.must(&["topic", "delete", "t", "--incarnation", &incarnation]);
 }

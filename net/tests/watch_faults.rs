@@ -78,7 +78,8 @@ fn a_stream_version_from_before_an_import_is_rejected() {
     let (status, body) = http_with(port, "GET", "/v1/streams/s/events?after=2", &[], b"");
     assert!(status == 410 && body.contains("history_changed"), "{status} {body}");
     let resumptions = ["stream read s --after 2", "stream ack s billing 2"];
-    for line in resumptions {
+    let append = "stream append s fourth --expect 3";
+    for line in resumptions.into_iter().chain([append]) {
         for line in [line.to_owned(), format!("{line} --history {old}")] {
             let output = run(port, &line);
             assert_eq!(output.status.code(), Some(1), "{line}");
@@ -92,6 +93,7 @@ fn a_stream_version_from_before_an_import_is_rejected() {
     }
     assert_eq!(done(&run(port, "stream read s --consumer billing --ack")).trim(), "third");
     assert_eq!(done(&run(port, "stream read s --consumer billing")).trim(), "");
+    done(&run(port, &format!("{append} --history {current}")));
 }
 
 #[test]

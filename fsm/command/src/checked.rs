@@ -38,7 +38,7 @@ pub struct TopicState {
 /// What a [`CheckedCommand`] does. Each operation has the response of its own entry type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicOperation {
-    /// Types 1016 to 1018.
+    /// Types 1016 to 1018 and 1028.
     Topic(TopicCommand),
     /// Type 1022.
     Child(CreateChild),

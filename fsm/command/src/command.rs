@@ -30,11 +30,12 @@
 //! | 1025 | the payload of type 1020, followed by the stream's `delete_acknowledged`; it has no effect in the metadata group, where older logs have it |
 //! | 1026 | the start of a move, and a flag: force it at once, or only rename the owner |
 //! | 1027 | a revision of etcd's API to continue above; `_holdfast/mvcc/skips` lists the index and revision of each such entry |
+//! | 1028 | delete a topic as type 3 does, if it still has the given incarnation and version |
 //!
 //! Type 1024 has no effect if one of those topics has changed. Types 13, 1017, 1022 and 1024 have
 //! no effect if they omit a topic that needs a comparison.
 //!
-//! The payloads of types 1016 to 1018, 1020, 1022, 1024 and 1025 start with the digests of the
+//! The payloads of types 1016 to 1018, 1020, 1022, 1024, 1025 and 1028 start with the digests of the
 //! `Idempotency-Key`, if the request had one.
 
 mod placement;
@@ -113,13 +114,15 @@ pub mod kind {
     pub const REASSIGN: u16 = 1026;
     /// Continue the revisions of etcd's API above a number ([`SkipRevisions`](crate::mvcc::SkipRevisions)).
     pub const SKIP_REVISIONS: u16 = 1027;
+    /// Delete a topic unless it was altered ([`DeleteUnaltered`](crate::topics::DeleteUnaltered)).
+    pub const DELETE_UNALTERED_TOPIC: u16 = 1028;
 
     /// The newest type that this build applies. A store or snapshot that has applied a newer type
     /// is rejected.
     ///
     /// Only the metadata group waits until every member supports a type. So a new type for streams must be written
     /// there first.
-    pub const NEWEST: u16 = SKIP_REVISIONS;
+    pub const NEWEST: u16 = DELETE_UNALTERED_TOPIC;
 
     /// Every type that this build decodes, in order.
     pub fn all() -> impl Iterator<Item = u16> {

@@ -31,7 +31,7 @@ pub enum Payload {
     Transaction(Option<IdempotencyTicket>, Transaction),
     /// Type 1015.
     Expire(Expire),
-    /// Types 1016 to 1018, 1022 and 1024.
+    /// Types 1016 to 1018, 1022, 1024 and 1028.
     Topic(Option<Ticket>, CheckedCommand),
     /// Type 1019.
     Reap(Reap),

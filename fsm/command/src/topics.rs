@@ -69,6 +69,17 @@ pub struct AlterTopic {
     pub change: TopicChange,
 }
 
+/// Deletes a topic, unless it was altered or recreated since it was read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteUnaltered {
+    /// Name.
+    pub name: String,
+    /// The expected incarnation.
+    pub incarnation: u64,
+    /// The expected version, as in [`AlterTopic`].
+    pub version: u64,
+}
+
 /// Adds a version to the schemas of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddSchema {
@@ -104,7 +115,7 @@ impl CreateWhole {
     }
 }
 
-/// A command that creates or alters a topic, or adds a schema.
+/// A command that creates, alters or deletes a topic, or adds a schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicCommand {
     /// Type 1016.
@@ -113,6 +124,9 @@ pub enum TopicCommand {
     AddSchema(AddSchema),
     /// Type 1018.
     Create(CreateWhole),
+    /// Type 1028. It cannot be a part of type 1024, which older builds must decode as this one does.
+    #[serde(skip)]
+    Delete(DeleteUnaltered),
 }
 
 impl TopicCommand {
@@ -123,6 +137,7 @@ impl TopicCommand {
             Self::Alter(_) => kind::ALTER_TOPIC,
             Self::AddSchema(_) => kind::ADD_SCHEMA,
             Self::Create(_) => kind::CREATE_WHOLE_TOPIC,
+            Self::Delete(_) => kind::DELETE_UNALTERED_TOPIC,
         }
     }
 
@@ -133,6 +148,7 @@ impl TopicCommand {
             Self::Alter(c) => &c.name,
             Self::AddSchema(c) => &c.name,
             Self::Create(c) => &c.topic.name,
+            Self::Delete(c) => &c.name,
         }
     }
 
@@ -151,6 +167,7 @@ impl TopicCommand {
                 rules::schema(&c.document)
             }
             Self::Create(c) => c.validate(),
+            Self::Delete(c) => Ok(crate::rules::topic_name(&c.name)?),
         }
     }
 
@@ -164,6 +181,7 @@ impl TopicCommand {
             Self::Alter(c) => codec::encode(WHAT, &(ticket, c))?,
             Self::AddSchema(c) => codec::encode(WHAT, &(ticket, c))?,
             Self::Create(c) => codec::encode(WHAT, &(ticket, c))?,
+            Self::Delete(c) => codec::encode(WHAT, &(ticket, c))?,
         };
         Ok(encode_envelope(self.kind(), None, Some(request), &payload))
     }
@@ -227,13 +245,24 @@ pub enum TopicAnswer {
     /// The schemas were not compared in their current state, although a topic requires
     /// compatibility or the command names a version. Nothing changed.
     Unchecked,
+    /// The topic was deleted.
+    Deleted {
+        /// Its incarnation.
+        incarnation: u64,
+    },
 }
 
 impl TopicAnswer {
     /// True if the command succeeded.
     #[must_use]
     pub const fn is_done(&self) -> bool {
-        matches!(self, Self::Created { .. } | Self::Altered { .. } | Self::SchemaAdded { .. })
+        matches!(
+            self,
+            Self::Created { .. }
+                | Self::Altered { .. }
+                | Self::SchemaAdded { .. }
+                | Self::Deleted { .. }
+        )
     }
 
     /// Encodes the response.

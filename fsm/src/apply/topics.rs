@@ -1,11 +1,11 @@
 //! Applies the commands for topic settings and schemas.
 //!
-//! An alteration names the incarnation and the version that its proposer read. It has no effect if
-//! that state was stale, which also covers a stale permission check.
+//! An alteration or a deletion names the incarnation and the version that its proposer read. It has
+//! no effect if that state was stale, which also covers a stale permission check.
 
-use super::{ApplyContext, create_topic};
+use super::{ApplyContext, create_topic, delete_topic};
 use crate::answer::Answer;
-use crate::command::kind;
+use crate::command::{DeleteTopic, kind};
 use crate::records::details::{
     self, count_key, details_key, grown_key, policy_key, row, schema_key, topic_prefix, total_key,
 };
@@ -15,8 +15,8 @@ use bytes::Bytes;
 use holdfast_command::checked::TopicState;
 use holdfast_command::policy::{PolicyChange, TopicPolicy};
 use holdfast_command::topics::{
-    AddSchema, AlterTopic, CreateWhole, LABELS_MAX, SCHEMA_VERSIONS_MAX, SCHEMAS_BYTES_MAX,
-    SCHEMAS_TOTAL_MAX, TopicAnswer, TopicChange, TopicCommand, TopicRule,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, LABELS_MAX, SCHEMA_VERSIONS_MAX,
+    SCHEMAS_BYTES_MAX, SCHEMAS_TOTAL_MAX, TopicAnswer, TopicChange, TopicCommand, TopicRule,
 };
 use holdfast_consensus::fault::StoreFault;
 
@@ -30,7 +30,24 @@ pub(super) fn run(
         TopicCommand::Alter(c) => alter(context, c, policy),
         TopicCommand::AddSchema(c) => add_schema(context, c),
         TopicCommand::Create(c) => create(context, c, policy),
+        TopicCommand::Delete(c) => delete(context, c),
     }
+}
+
+fn delete(
+    context: &mut ApplyContext<'_, '_>,
+    c: DeleteUnaltered,
+) -> Result<TopicAnswer, StoreFault> {
+    let topic = match live_topic(context, &c.name, c.incarnation)? {
+        Ok(topic) => topic,
+        Err(rejection) => return Ok(rejection),
+    };
+    let current = state(context, topic.stamp)?.version;
+    if current != c.version {
+        return Ok(TopicAnswer::WrongVersion { current });
+    }
+    delete_topic(context, &DeleteTopic { name: c.name, incarnation: None })?;
+    Ok(TopicAnswer::Deleted { incarnation: c.incarnation })
 }
 
 fn alter(

@@ -22,7 +22,9 @@ use holdfast_fsm::records::{Owner, ResourceKind, Stamp, TOPICS_PREFIX, VolumeId}
 use holdfast_fsm::streams::{
     Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
 };
-use holdfast_fsm::topics::{AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand};
+use holdfast_fsm::topics::{
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, TopicChange, TopicCommand,
+};
 use holdfast_fsm::transaction::{Compare, IdempotencyTicket, Operation, Transaction};
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic, Once, PutMember, SessionRef, Ticket};
 
@@ -83,6 +85,8 @@ fn topics() -> Vec<Encoded> {
         // Old logs can contain client writes to this prefix, from before it was reserved.
         put(&format!("{TOPICS_PREFIX}schemas"), &[1; 12]).encode(None),
         TopicCommand::AddSchema(schema).encode(None, 3),
+        TopicCommand::Delete(DeleteUnaltered { name: name(), incarnation: 1, version: 1 })
+            .encode(None, 4),
         delete("a").encode(None),
     ]
 }

@@ -75,24 +75,15 @@ impl Preconditions {
         bytes
     }
 
-    /// Returns the topic incarnation that the conditions require, or `None` if any is allowed. Zero
-    /// represents a tag that no topic can match.
-    pub fn incarnation(&self) -> Result<Option<u64>, Error> {
-        match (&self.matches, &self.none_match) {
-            (None | Some(Tags::Any), None) => Ok(None),
-            (Some(Tags::These(tags)), None) if tags.len() == 1 => {
-                let (is_strong, tag) = &tags[0];
-                // Only the incarnation counts, even if the topic has been altered since.
-                let tag = tag.trim_matches('"');
-                let number = tag.split('-').next().unwrap_or(tag).parse().ok();
-                let number = number.filter(|_| *is_strong);
-                Ok(Some(number.unwrap_or(0)))
-            }
-            _ => Err(Error::invalid(
-                "deleting a topic takes no If-None-Match, and in If-Match one entity tag: the incarnation in double \
-                 quotes, as ETag shows it",
-            )),
-        }
+    /// The incarnation in a lone `If-Match: "INCARNATION-*"`, which stands for every tag of that topic.
+    ///
+    /// Release 0.2.0 reads this form in the same way, so a client can send it to any member during an upgrade.
+    pub fn incarnation(&self) -> Option<u64> {
+        let (Some(Tags::These(tags)), None) = (&self.matches, &self.none_match) else {
+            return None;
+        };
+        let [(true, tag)] = &tags[..] else { return None };
+        tag.strip_prefix('"')?.strip_suffix("-*\"")?.parse().ok()
     }
 
     pub fn are_none(&self) -> bool {

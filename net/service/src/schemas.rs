@@ -31,6 +31,8 @@ struct SchemaListed {
     /// The index of the entry that added it.
     added: u64,
     bytes: u64,
+    /// Its `ETag`, without the quotes.
+    tag: String,
     version: u32,
 }
 
@@ -58,26 +60,40 @@ pub struct Checked {
     why: Option<String>,
 }
 
+/// The entity tag of the schema that the entry `added` gave to this incarnation of a topic. It has no version number,
+/// because a recreated topic and a restored cluster use those again.
+pub fn tag(incarnation: u64, added: u64) -> String {
+    format!("\"{incarnation}-{added}\"")
+}
+
 /// A schema that the caller has read, and may therefore validate documents against.
-pub struct Readable(Schema, Arc<Semaphore>);
+pub struct Readable {
+    schema: Schema,
+    incarnation: u64,
+    places: Arc<Semaphore>,
+}
 
 impl Readable {
     pub fn into_inner(self) -> Schema {
-        self.0
+        self.schema
+    }
+
+    pub fn tag(&self) -> String {
+        tag(self.incarnation, self.schema.added)
     }
 
     pub async fn check(self, document: Bytes) -> Result<Checked, Error> {
         let document = valid_json("the document", document)?;
-        let schema = valid_json("the schema", self.0.document)?;
-        let misfit = schema::check(&self.1, schema, Some(document)).await?;
+        let schema = valid_json("the schema", self.schema.document)?;
+        let misfit = schema::check(&self.places, schema, Some(document)).await?;
         let (at, why) = misfit.map(|misfit| (misfit.at, misfit.why)).unzip();
-        Ok(Checked { fits: at.is_none(), at, schema: self.0.version, why })
+        Ok(Checked { fits: at.is_none(), at, schema: self.schema.version, why })
     }
 }
 
 impl Service {
-    /// Adds a version, unless it equals the latest. The entity tag in `preconditions` is the latest version,
-    /// or zero if there is none.
+    /// Adds a version, unless it equals the latest. `preconditions` refer to the [`tag`] of the latest version,
+    /// or to `"0"` if there is none.
     pub async fn add_schema(
         &self,
         cx: &Context,
@@ -137,6 +153,7 @@ impl Service {
             let listed = |Schema { version, document, added, .. }| SchemaListed {
                 added,
                 bytes: document.len() as u64,
+                tag: tag(topic.topic.stamp.incarnation, added).trim_matches('"').to_owned(),
                 version,
             };
             Ok((
@@ -160,7 +177,7 @@ impl Service {
         let read = |view: Reader, caller: Arc<Caller>| async move {
             let wanted = name.clone();
             let found = reading(&view, move |view| view.schema(&wanted, number)).await??;
-            let (applied, _, schema) = visible(&caller, &name, found)?;
+            let (applied, topic, schema) = visible(&caller, &name, found)?;
             let missing = || {
                 let why = format!(
                     "topic {name} has no schema {version} in the state that this node has applied"
@@ -168,7 +185,8 @@ impl Service {
                 Error::new(Kind::NotFound, "schema_not_found", why).with("applied", applied)
             };
             let places = Arc::clone(&self.node.schema_checks);
-            Ok((applied, Readable(schema.ok_or_else(missing)?, places)))
+            let incarnation = topic.topic.stamp.incarnation;
+            Ok((applied, Readable { schema: schema.ok_or_else(missing)?, incarnation, places }))
         };
         self.read(cx, consistency, |_| Ok(()), read).await
     }

@@ -9,9 +9,12 @@ use super::read::{PAGE, filtered_page};
 use super::{Age, Consistency, page_size};
 use super::{Context, Need, Service};
 use calls::{GroupRequest, broken, done, not_found};
+use history::{First, Meant, NO_INCARNATION};
+use holdfast_consensus::LogId;
 use holdfast_fsm::records::Stream;
 use holdfast_fsm::streams::{
-    self, Ack, Append, Change, Settings, StreamCommand, StreamOperation, StreamRequest,
+    self, Ack, Append, Change, Settings, StreamAnswer, StreamCommand, StreamOperation,
+    StreamRequest,
 };
 use holdfast_fsm::{Export, Ticket, View};
 use holdfast_host::clock;
@@ -89,6 +92,13 @@ pub struct Streams {
     pub applied: u64,
 }
 
+impl Written {
+    fn of(name: &str, at: LogId, answer: StreamAnswer) -> Result<Self, Error> {
+        let (incarnation, version) = done(name, answer)?;
+        Ok(Self { name: name.to_owned(), incarnation, version, index: at.index.0 })
+    }
+}
+
 impl Listed {
     fn of(name: String, stream: &Stream) -> Self {
         let Stream { incarnation, version, trimmed, bytes, settings, .. } = *stream;
@@ -137,10 +147,58 @@ impl Target<'_> {
         written(&self.group_request, &self.group().await?, &self.name, ticket, &command).await
     }
 
-    /// Like [`Self::write`], with a line in the audit log.
-    async fn audited(&self, action: &str, deed: StreamOperation) -> Result<Written, Error> {
+    /// Like [`Self::write`], for an operation that depends on a `version` which the client has read in `history`.
+    async fn write_at(
+        &self,
+        deed: StreamOperation,
+        version: u64,
+        history: Option<&str>,
+    ) -> Result<Written, Error> {
+        let (ticket, command) = self.command(deed)?;
+        let group = self.group().await?;
+        let node = self.group_request.node;
+        let required = match history::meant(node, &group, version, history, self.incarnation)? {
+            Meant::Current => None,
+            Meant::Incarnation(incarnation) => Some(incarnation),
+            Meant::First => match history::first(&self.group_request, &group, &self.name).await? {
+                First::Recorded(incarnation) | First::Live(incarnation) => Some(incarnation),
+                First::Missing => Some(NO_INCARNATION),
+            },
+        };
+        written(&self.group_request, &group, &self.name, ticket, &requiring(command, required))
+            .await
+    }
+
+    /// Deletes the stream, after recording that later streams with its name are not the first.
+    async fn delete(&self) -> Result<Written, Error> {
+        let Self { group_request, name, .. } = self;
+        let (ticket, command) = self.command(StreamOperation::Delete)?;
+        let group = self.group().await?;
+        let required = match history::first(group_request, &group, name).await? {
+            First::Recorded(_) => self.incarnation,
+            First::Live(incarnation) => {
+                history::record(group_request, &group, name, incarnation).await?;
+                self.incarnation
+            }
+            // A stream that is created meanwhile has no record, and must stay. The entry still stores the response.
+            First::Missing => Some(NO_INCARNATION),
+        };
+        match group_request.write(&group, ticket, &requiring(command, required)).await? {
+            (_, StreamAnswer::WrongIncarnation { .. }) if self.incarnation.is_none() => {
+                Err(not_found(name))
+            }
+            (at, answer) => Written::of(name, at, answer),
+        }
+    }
+
+    /// Runs a write, and leaves a line in the audit log.
+    async fn audited(
+        &self,
+        action: &str,
+        write: impl Future<Output = Result<Written, Error>>,
+    ) -> Result<Written, Error> {
         let audit = self.service.audit(self.cx, [format!("{action} stream {}", self.name).into()]);
-        let written = self.write(deed).await;
+        let written = write.await;
         audit.finish(&written);
         written
     }
@@ -170,8 +228,15 @@ async fn written(
     command: &StreamRequest,
 ) -> Result<Written, Error> {
     let (at, answer) = group_request.write(group, ticket, command).await?;
-    let (incarnation, version) = done(name, answer)?;
-    Ok(Written { name: name.to_owned(), incarnation, version, index: at.index.0 })
+    Written::of(name, at, answer)
+}
+
+/// Makes a command require an incarnation. Its ticket stays that of the request as the client has sent it.
+fn requiring(mut request: StreamRequest, required: Option<u64>) -> StreamRequest {
+    if let StreamCommand::With { incarnation, .. } = &mut request.command {
+        *incarnation = required;
+    }
+    request
 }
 
 /// Pins the state of the streams group for an export. `None` if the group has never held data.
@@ -260,15 +325,14 @@ impl Service {
         change: Change,
         delete_acknowledged: Option<bool>,
     ) -> Result<Written, Error> {
-        Target { delete_acknowledged, ..self.target(cx, Access::Admin, stream, None)? }
-            .audited("alter", StreamOperation::Alter(change))
-            .await
+        let target =
+            Target { delete_acknowledged, ..self.target(cx, Access::Admin, stream, None)? };
+        target.audited("alter", target.write(StreamOperation::Alter(change))).await
     }
 
     pub async fn delete_stream(&self, cx: &Context, stream: StreamRef) -> Result<Written, Error> {
-        self.target(cx, Access::Admin, stream, None)?
-            .audited("delete", StreamOperation::Delete)
-            .await
+        let target = self.target(cx, Access::Admin, stream, None)?;
+        target.audited("delete", target.delete()).await
     }
 
     /// A stream with the cursors of its consumers, and the applied index of its group.

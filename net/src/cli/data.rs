@@ -335,7 +335,7 @@ pub(super) async fn topic(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Delete { name, incarnation, client, .. } => {
             let path = format!("/v1/topics/{}", escape(&name));
             let request = Ask { method: Method::DELETE, path: &path, body: Bytes::new() };
-            let tag = incarnation.map(|number| HeaderValue::try_from(format!("\"{number}\"")));
+            let tag = incarnation.map(|number| HeaderValue::try_from(format!("\"{number}-*\"")));
             let tag = tag.transpose().map_err(|e| Failure::usage(e.to_string()))?;
             let answer = expect_success(ask_if(&client, request, tag).await?)?;
             done(&client, &answer, &format!("deleted topic {name}"));

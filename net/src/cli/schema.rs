@@ -22,9 +22,9 @@ pub(super) enum SchemaCommand {
         topic: String,
         /// File with the JSON Schema; standard input if - or omitted
         file: Option<PathBuf>,
-        /// Add it only if this is the latest version; 0 if there is none yet
-        #[arg(long, value_name = "N")]
-        if_latest: Option<u32>,
+        /// Add it only if the latest version has this tag, as `schema list` shows it; 0 if there is none yet
+        #[arg(long, value_name = "TAG", value_parser = tag)]
+        if_latest: Option<HeaderValue>,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -76,6 +76,14 @@ impl SchemaCommand {
     }
 }
 
+/// Reads a tag, with or without the quotes of an `ETag`.
+fn tag(text: &str) -> Result<HeaderValue, String> {
+    let text = text.trim().trim_matches('"');
+    let is_tag = text.split('-').all(|number| number.parse::<u64>().is_ok());
+    let tag = HeaderValue::try_from(format!("\"{text}\"")).ok().filter(|_| is_tag);
+    tag.ok_or_else(|| "write the TAG that `holdfast schema list` shows, as in 4-9, or 0".to_owned())
+}
+
 fn document(file: Option<&Path>) -> Result<Bytes, Failure> {
     input::text(file.unwrap_or(Path::new("-")), DOCUMENT_MAX).map(Bytes::from)
 }
@@ -86,9 +94,7 @@ pub(super) async fn schema(command: SchemaCommand) -> Result<(), Failure> {
             let path = format!("/v1/topics/{}/schemas", escape(&topic));
             let body = document(file.as_deref())?;
             let request = Ask { method: Method::POST, path: &path, body };
-            let tag = if_latest.map(|number| HeaderValue::try_from(format!("\"{number}\"")));
-            let tag = tag.transpose().map_err(|e| Failure::usage(e.to_string()))?;
-            let answer = expect_success(ask_if(&client, request, tag).await?)?;
+            let answer = expect_success(ask_if(&client, request, if_latest).await?)?;
             let version = &answer.json()["schema"];
             let text = match answer.json()["existed"] == true {
                 true => format!("topic {topic} already has this schema as version {version}"),
@@ -133,6 +139,10 @@ async fn list(topic: &str, client: &ClientArgs, read: &ReadArgs) -> Result<(), F
 }
 
 const SCHEMAS: Layout = Layout {
-    heads: &["VERSION", "BYTES", "ADDED"],
-    cells: |schema| ["version", "bytes", "added"].map(|cell| schema[cell].to_string()).to_vec(),
+    heads: &["VERSION", "BYTES", "ADDED", "TAG"],
+    cells: |schema| {
+        let mut row = ["version", "bytes", "added"].map(|cell| schema[cell].to_string()).to_vec();
+        row.push(schema["tag"].as_str().unwrap_or("-").to_owned());
+        row
+    },
 };

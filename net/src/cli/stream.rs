@@ -97,7 +97,7 @@ pub(super) enum StreamCommand {
         /// Let the cursor go back, so that events are read again
         #[arg(long)]
         rewind: bool,
-        /// The history in which the version was read, as `stream read --json` prints it. A cluster that was restored requires it
+        /// The history in which the version was read, as `stream read --json` prints it. A restored or recreated stream requires it
         #[arg(long, value_name = "ID")]
         history: Option<String>,
     },

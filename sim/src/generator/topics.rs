@@ -6,7 +6,8 @@ use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
-    AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner, Visibility,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, TopicChange, TopicCommand, TopicOwner,
+    Visibility,
 };
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
 use std::collections::BTreeMap;
@@ -38,6 +39,11 @@ impl Draw<'_> {
                 return self.checked(link);
             }
             "link" => return self.plain(|draw| draw.link(name)),
+            _ if self.workload.is_large && self.choices.chance("unless-altered", 300) => {
+                let AlterTopic { name, incarnation, version, .. } = self.alteration(name);
+                let delete = TopicCommand::Delete(DeleteUnaltered { name, incarnation, version });
+                return delete.encode(self.maybe_ticket(), self.request);
+            }
             _ => return self.plain(|draw| draw.delete_topic(Some(name))),
         };
         self.checked(TopicOperation::Topic(command))

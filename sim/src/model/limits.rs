@@ -132,6 +132,7 @@ pub(super) fn topic_command(command: &TopicCommand) -> Result<(), TopicRule> {
     match command {
         TopicCommand::Alter(c) => topic_change(&c.change),
         TopicCommand::AddSchema(c) => schema(&c.document),
+        TopicCommand::Delete(_) => Ok(()),
         TopicCommand::Create(c) => {
             new_topic(&c.topic)?;
             let once = c.with.partitions.is_none() && c.with.retention_ms.is_none();

@@ -114,7 +114,9 @@ fn payload(envelope: &Envelope<'_>, bytes: &[u8]) -> Option<Request> {
             read(envelope).filter(|it: &Expire| it.keys.len() <= 128).map(Request::Expire),
             ExpireAnswer::Undecodable.encode(),
         ),
-        1016..=1018 | 1022 | 1024 => (topic(envelope), done(TopicAnswer::Undecodable.encode())),
+        1016..=1018 | 1022 | 1024 | 1028 => {
+            (topic(envelope), done(TopicAnswer::Undecodable.encode()))
+        }
         1019 => (
             read(envelope).filter(|it: &Reap| it.stamps.len() <= 128).map(Request::Reap),
             ExpireAnswer::Undecodable.encode(),
@@ -155,6 +157,7 @@ fn topic(envelope: &Envelope<'_>) -> Option<Request> {
         1016 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::Alter(it))),
         1017 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::AddSchema(it))),
         1018 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::Create(it))),
+        1028 => read(envelope).map(|(by, it)| unchecked(by, TopicCommand::Delete(it))),
         1022 => read(envelope).map(|(by, it)| Request::Topic(by, TopicOperation::Child(it).into())),
         _ => read(envelope).map(|(by, it)| Request::Topic(by, it)),
     }
@@ -224,7 +227,10 @@ pub fn describe(entry: &Entry, response: &[u8]) -> String {
         Some(kind::TRANSACTION) => wrapped(|it| text(TransactionAnswer::decode(it))),
         Some(kind::STREAM | kind::STREAM_SETTING) => wrapped(|it| text(StreamAnswer::decode(it))),
         Some(
-            kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC | kind::CREATE_CHILD | kind::CHECKED_TOPIC,
+            kind::ALTER_TOPIC..=kind::CREATE_WHOLE_TOPIC
+            | kind::CREATE_CHILD
+            | kind::CHECKED_TOPIC
+            | kind::DELETE_UNALTERED_TOPIC,
         ) => wrapped(|it| text(TopicAnswer::decode(it))),
         Some(kind::MVCC | kind::SKIP_REVISIONS) => text(MvccAnswer::decode(response)),
         Some(kind::EXPIRE | kind::REAP) => text(ExpireAnswer::decode(response)),

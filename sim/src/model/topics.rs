@@ -8,7 +8,8 @@ use holdfast_fsm::command::AttachChild;
 use holdfast_fsm::policy::{PolicyChange, TopicPolicy};
 use holdfast_fsm::records::TopicDetails;
 use holdfast_fsm::topics::{
-    AddSchema, AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicRule,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, TopicAnswer, TopicChange, TopicCommand,
+    TopicRule,
 };
 use holdfast_fsm::{Answer, CreateTopic, DeleteTopic, Ticket};
 
@@ -133,7 +134,15 @@ impl Model {
             TopicCommand::Create(c) => self.create_whole(c, policy),
             TopicCommand::Alter(c) => self.alter(c, policy),
             TopicCommand::AddSchema(c) => self.add_schema(c),
+            TopicCommand::Delete(c) => self.delete_unaltered(c),
         }
+    }
+
+    fn delete_unaltered(&mut self, c: DeleteUnaltered) -> Response {
+        let current = self.pinned(&c.name, c.incarnation)?.version;
+        require(c.version == current, TopicAnswer::WrongVersion { current })?;
+        self.delete_topic(&DeleteTopic { name: c.name, incarnation: None }).expect("it exists");
+        Ok(TopicAnswer::Deleted { incarnation: c.incarnation })
     }
 
     /// A copy of this incarnation of a topic.

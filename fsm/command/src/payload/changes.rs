@@ -139,6 +139,7 @@ fn changes_of_topic(CheckedCommand { operation, policy, .. }: CheckedCommand) ->
             vec![Change::AlterTopic { name: c.name, change: Box::new(c.change), policy }]
         }
         TopicCommand::AddSchema(c) => vec![Change::AddSchema { name: c.name }],
+        TopicCommand::Delete(c) => vec![Change::DeleteTopic { name: c.name }],
         TopicCommand::Create(c) => {
             let name = c.topic.name.clone();
             let mut changes = vec![created(c.topic)];

@@ -64,6 +64,7 @@ impl Format {
             kind::STREAM_SETTING => row(R::Stream, stream_with_setting),
             kind::REASSIGN => row(R::Plain, |it| read(it).map(Payload::Reassign)),
             kind::SKIP_REVISIONS => row(R::Mvcc, |it| read(it).map(Payload::SkipRevisions)),
+            kind::DELETE_UNALTERED_TOPIC => row(R::Topic, |it| topic(it, TopicCommand::Delete)),
             _ => None,
         }
     }

@@ -6,7 +6,7 @@ use crate::checked::TopicOperation;
 use crate::command::{Command, Envelope, kind};
 use crate::mvcc::{MvccCommand, Op, RangeEnd, Txn};
 use crate::rules::KV_RESERVED;
-use crate::streams::{StreamCommand, StreamOperation};
+use crate::streams::{DELETED_PREFIX, StreamCommand, StreamOperation};
 use crate::topics::TopicCommand;
 use crate::transaction::Operation;
 
@@ -38,7 +38,10 @@ impl Payload {
                     | Command::KvDelete { .. }
             ),
             Self::Transaction(_, it) => {
-                !it.then.iter().chain(&it.otherwise).any(|it| matches!(it, Operation::Put { .. }))
+                // No stream can be deleted without its record.
+                let adds = |key: &[u8]| !key.starts_with(DELETED_PREFIX.as_bytes());
+                let mut operations = it.then.iter().chain(&it.otherwise);
+                !operations.any(|it| matches!(it, Operation::Put { key, .. } if adds(key)))
             }
             Self::Stream(_, request) => match &request.command {
                 StreamCommand::Trim => true,
@@ -55,10 +58,10 @@ impl Payload {
                 | MvccCommand::Trim(_) => true,
             },
             Self::Expire(_) | Self::Reap(_) => true,
-            Self::Topic(..)
-            | Self::AssignToMember(_)
-            | Self::Reassign(_)
-            | Self::SkipRevisions(_) => false,
+            Self::Topic(_, command) => {
+                matches!(command.operation, TopicOperation::Topic(TopicCommand::Delete(_)))
+            }
+            Self::AssignToMember(_) | Self::Reassign(_) | Self::SkipRevisions(_) => false,
         }
     }
 

@@ -12,11 +12,12 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use axum::http::header::{CONTENT_TYPE, LOCATION};
+use axum::http::header::{CONTENT_TYPE, ETAG, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use holdfast_fsm::topics::{SCHEMA_MAX, TopicRule};
 use holdfast_node::error::Error;
+use holdfast_service::schemas::tag;
 use holdfast_service::{Context, Read, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -49,7 +50,8 @@ pub(super) async fn add(
     let document = text_body(body, SCHEMA_MAX, larger).await?;
     let added = service.add_schema(&cx, name, &conditions, document).await?;
     let location = format!("/v1/topics/{}/schemas/{}", added.name, added.schema);
-    Ok((StatusCode::CREATED, [(LOCATION, location)], Json(added)))
+    let headers = [(LOCATION, location), (ETAG, tag(added.incarnation, added.index))];
+    Ok((StatusCode::CREATED, headers, Json(added)))
 }
 
 pub(super) async fn list(
@@ -82,9 +84,10 @@ pub(super) async fn read(
 ) -> Result<impl IntoResponse, ApiError> {
     let (Path((name, version)), (cx, consistency)) = (path?, query?.apply(cx));
     let Read { value, applied, age } = service.schema(&cx, name, &version, consistency).await?;
+    let tag = [(ETAG, value.tag())];
     let schema = value.into_inner();
     let headers = (read_headers(applied, age), [number_header(VERSION, schema.version.into())]);
-    Ok(([(CONTENT_TYPE, "application/schema+json")], headers, schema.document))
+    Ok(([(CONTENT_TYPE, "application/schema+json")], tag, headers, schema.document))
 }
 
 pub(super) async fn check(

@@ -14,7 +14,6 @@ use axum::http::header::{ETAG, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use holdfast_fsm::DeleteTopic;
 use holdfast_node::error::Error;
 use holdfast_service::topics::{NewTopic, TopicDeleted, tag};
 use holdfast_service::{Consistency, Context, Service};
@@ -130,6 +129,5 @@ pub(super) async fn delete(
     headers: HeaderMap,
 ) -> Result<Json<TopicDeleted>, ApiError> {
     let (Path(name), cx) = (path?, cx.with_timeout(query?.timeout_ms));
-    let incarnation = preconditions(&headers)?.incarnation()?;
-    Ok(Json(service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?))
+    Ok(Json(service.delete_topic_if(&cx, name, &preconditions(&headers)?).await?))
 }

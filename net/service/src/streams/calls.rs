@@ -1,12 +1,13 @@
 //! Routes a request to the streams group.
 
 use crate::Consistency;
-use crate::settled;
+use crate::{settled, transactions};
 use futures_util::FutureExt;
 use holdfast_consensus::LogId;
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
 use holdfast_fsm::streams::{StreamAnswer, StreamCommand, StreamRequest, StreamRule};
+use holdfast_fsm::transaction::Transaction;
 use holdfast_fsm::{OnceAnswer, ReadError, Ticket, View};
 use holdfast_host::clock;
 use holdfast_node::error::{Error, Kind};
@@ -117,6 +118,20 @@ impl<'a> GroupRequest<'a> {
         }
     }
 
+    /// Executes a transaction on the keys of the group. It succeeds whichever branch runs.
+    pub(super) async fn transact(
+        &self,
+        group: &Group<RealStore>,
+        transaction: &Transaction,
+    ) -> Result<(), Error> {
+        let command = transaction.encode(None, self.node.request_id());
+        let command = command.map_err(|e| Error::invalid(e.to_string()))?;
+        match traced_call(group.handle(), Call::ProposeUnique { command }, self.left()).await {
+            Outcome::Committed { at, result } => transactions::executed(at, &result).map(drop),
+            other => Err(failed(group, other, true)),
+        }
+    }
+
     /// Submits a command without waiting for its outcome. Rejects it if it is already known to
     /// fail.
     pub(super) fn submit_without_waiting(
@@ -208,7 +223,10 @@ pub(super) fn done(name: &str, answer: StreamAnswer) -> Result<(u64, u64), Error
                 .with("incarnation", incarnation)
         }
         StreamAnswer::WrongIncarnation { current } => {
-            let why = format!("{name} is incarnation {current}: the one that was meant is deleted");
+            let why = format!(
+                "{name} is incarnation {current}: the one that was meant is deleted. Read the stream again, and pass \
+                 its `history` or `incarnation` with every version (`--history` or `--incarnation` on the command line)"
+            );
             Error::new(Kind::PreconditionFailed, "wrong_incarnation", why)
                 .with("incarnation", current)
         }

@@ -2,12 +2,14 @@
 
 use super::calls::require_agreement;
 use super::calls::{GroupRequest, broken, done, not_found};
+use super::history::Meant;
 use super::{StreamRef, Target, Written, history};
 use crate::leader::Progress;
 use crate::watch::{CONFIRM_WITHIN_MS, PROGRESS_EVERY, WAIT_MAX_MS};
 use crate::{Consistency, Context, Service};
 use bytes::Bytes;
 use holdfast_consensus::Index;
+use holdfast_fsm::View;
 use holdfast_fsm::records::Event;
 use holdfast_fsm::streams::{Ack, Append, StreamAnswer, StreamOperation, StreamRule};
 use holdfast_fsm::view::{Events, Position};
@@ -43,7 +45,7 @@ pub struct Appended {
 pub struct Page {
     name: String,
     incarnation: u64,
-    /// Changes with `recover`, `import` and `stream abandon`, after which versions may be reused for other events.
+    /// Send it back with every version from this page. It changes whenever versions may be reused for other events.
     history: String,
     /// The latest version of the stream.
     version: u64,
@@ -95,23 +97,31 @@ pub struct ReadEvents {
 }
 
 impl Service {
-    /// Appends events atomically, if the stream has the `expected` version. With [`Ack::None`] it does not wait.
+    /// Appends events atomically, if the stream has the `expected` version. `history` is that of the page from which
+    /// the version was read. With [`Ack::None`] it does not wait.
     pub async fn append(
         &self,
         cx: &Context,
         stream: StreamRef,
         events: Vec<Bytes>,
         expected: Option<u64>,
+        history: Option<&str>,
         ack: Ack,
     ) -> Result<Progress<Appended, Submitted>, Error> {
         let (target, count) = (self.target(cx, Access::Write, stream, None)?, events.len() as u64);
+        if history.is_some() && expected.is_none() {
+            return Err(Error::invalid(
+                "`history` belongs to a version: give `expected_version` too",
+            ));
+        }
         let append = Append { expected, ack, at_ms: clock::wall_millis(), events };
         if ack == Ack::None {
             submit_without_waiting(&target, append).await?;
             return Ok(Progress::Pending(Submitted { name: target.name, submitted: count }));
         }
-        let Written { name, incarnation, version, index } =
-            target.write(StreamOperation::Append(append)).await?;
+        let Written { name, incarnation, version, index } = target
+            .write_at(StreamOperation::Append(append), expected.unwrap_or(0), history)
+            .await?;
         let first_version = (version + 1).saturating_sub(count);
         Ok(Progress::Done(Appended { name, incarnation, first_version, version, index }))
     }
@@ -132,17 +142,31 @@ impl Service {
         let group_request = GroupRequest::new(node, cx.timeout_ms());
         let group = group_request.group().await?.ok_or_else(|| not_found(&name))?;
         group_request.fresh(&group, query.level).await?;
-        let history =
-            history::check(node, &group, query.after.unwrap_or(0), query.history.as_deref())?;
+        let version = query.after.unwrap_or(0);
+        let mut meant =
+            history::meant(node, &group, version, query.history.as_deref(), query.incarnation)?;
         let view = node.reader_of(group.view());
-        let (mut incarnation, mut cx) = (query.incarnation, cx.clone());
+        let mut cx = cx.clone();
         loop {
             let (of, at) = (name.clone(), from.clone().unwrap_or(Position::After(0)));
-            let found = reading(&view, move |view| view.events(&of, &at, limit)).await??;
+            let read = move |view: &View| {
+                let found = view.events(&of, &at, limit)?;
+                Ok::<_, Error>((found, history::recorded(view, &of)?))
+            };
+            let (found, recorded) = reading(&view, read).await??;
             cx.recheck(node).await?;
             require_agreement(&group)?;
             let read = found.value.ok_or_else(|| not_found(&name))?;
-            must_be(&name, incarnation.replace(read.stream.incarnation), read.stream.incarnation)?;
+            let incarnation = read.stream.incarnation;
+            let first = recorded.unwrap_or(incarnation);
+            let wanted = match meant {
+                Meant::Current => None,
+                Meant::First => Some(first),
+                Meant::Incarnation(wanted) => Some(wanted),
+            };
+            must_be(&name, wanted, incarnation)?;
+            // A read that waits stays with the stream that it has found.
+            meant = Meant::Incarnation(incarnation);
             // No reader can have reached this position yet. Waiting would skip the events before
             // it.
             if read.after > read.stream.version && query.level == Consistency::Linearizable {
@@ -156,6 +180,7 @@ impl Service {
             let is_empty =
                 read.events.is_empty() && (from.is_none() || read.after >= read.stream.trimmed);
             if !is_empty || !wait(node, &group, query.level, found.applied, until).await? {
+                let history = history::of_page(node, &group, incarnation, first);
                 let page = page(name, history, read, from.is_some());
                 return Ok((found.applied.0, page));
             }
@@ -176,12 +201,8 @@ impl Service {
         history: Option<&str>,
     ) -> Result<Cursor, Error> {
         let target = self.target(cx, Access::Write, stream, Some(&consumer))?;
-        // Without a group, the write reports that the stream does not exist.
-        if let Some(group) = target.group_request.group().await? {
-            history::check(&self.node, &group, through, history)?;
-        }
         let deed = StreamOperation::Acknowledge { consumer: consumer.clone(), through, rewind };
-        let Written { name, version, .. } = target.write(deed).await?;
+        let Written { name, version, .. } = target.write_at(deed, through, history).await?;
         Ok(Cursor { name, consumer, through: version })
     }
 
@@ -192,7 +213,8 @@ impl Service {
         consumer: String,
     ) -> Result<Written, Error> {
         let target = self.target(cx, Access::Write, stream, Some(&consumer))?;
-        target.audited(&format!("forget {consumer} of"), StreamOperation::Forget { consumer }).await
+        let action = format!("forget {consumer} of");
+        target.audited(&action, target.write(StreamOperation::Forget { consumer })).await
     }
 }
 
@@ -210,7 +232,7 @@ async fn submit_without_waiting(target: &Target<'_>, append: Append) -> Result<(
             target.group_request.fresh(&group, level).await?;
         }
         let name = target.name.clone();
-        let read = move |view: &holdfast_fsm::View| view.events(&name, &Position::After(0), 0);
+        let read = move |view: &View| view.events(&name, &Position::After(0), 0);
         verdict = match reading(&view, read).await??.value.map(|found| found.stream) {
             None => Err(not_found(&target.name)),
             Some(it) if it.settings.min_ack > Ack::None => Err(broken(StreamRule::Ack)),

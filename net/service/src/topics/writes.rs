@@ -12,16 +12,17 @@ use crate::preconditions::Preconditions;
 use crate::read::PAGE;
 use crate::schema::require_usable;
 use crate::write::Proposal;
-use crate::{Context, Need, Service, settled};
+use crate::{Context, Need, Service, schemas, settled};
 use bytes::Bytes;
 use holdfast_consensus::{Index, LogId};
 use holdfast_env as env;
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
 use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
-    AlterTopic, CreateWhole, TopicAnswer, TopicChange, TopicCommand, TopicOwner, TopicRule,
+    AlterTopic, CreateWhole, DeleteUnaltered, TopicAnswer, TopicChange, TopicCommand, TopicOwner,
+    TopicRule,
 };
-use holdfast_fsm::view::WholeTopic;
+use holdfast_fsm::view::{At, WholeTopic};
 use holdfast_fsm::{Answer, Command, CreateTopic, DeleteTopic, OnceAnswer, Ticket, View, rules};
 use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
@@ -58,8 +59,8 @@ pub(crate) enum Tagged {
 enum Lookup {
     /// The response to an earlier attempt. It is returned even if the topic or the caller's rights have changed since.
     Answered(OnceAnswer),
-    /// The topic, to which the caller has the right.
-    Topic(WholeTopic),
+    /// The topic, to which the caller has the right, and the entry that added its latest schema.
+    Topic(Box<WholeTopic>, Option<u64>),
 }
 
 impl Service {
@@ -282,18 +283,18 @@ impl Service {
             }
             let prepared = prepare.await?;
             loop {
-                let topic = match found {
+                let (topic, added) = match found {
                     Lookup::Answered(earlier) => return decode(LogId::default(), earlier),
-                    Lookup::Topic(topic) => topic,
+                    Lookup::Topic(topic, added) => (topic, added),
                 };
-                require_conditions(preconditions, tagged, &topic)?;
+                require_conditions(preconditions, tagged, &topic, added)?;
                 let command = command(&topic, &prepared);
                 if let TopicOperation::Topic(TopicCommand::AddSchema(add)) = &command.operation {
                     let (incarnation, add) = (add.incarnation, add.clone());
                     let view = newest_view(&self.node, deadline.left_ms()).await?;
                     let found = scanning(&view, move |view| checks::repeated(view, &add)).await??;
                     if let Some((topic, latest)) = found {
-                        require_conditions(preconditions, tagged, &topic)?;
+                        require_conditions(preconditions, tagged, &topic, Some(latest.added))?;
                         existed = true;
                         let at = LogId { index: Index(latest.added), ..LogId::default() };
                         return Ok((
@@ -332,12 +333,49 @@ impl Service {
         deadline: Deadline,
     ) -> Result<Lookup, Error> {
         let (caller, wanted) = (cx.client(Need::Recent)?, name.to_owned());
-        let read = move |view: &View| view.whole_topic(&wanted);
-        let (earlier, found) = self.read_for_write(ticket, deadline, read).await?;
+        let read = move |view: &View| view.schema(&wanted, None);
+        let (earlier, At { value, applied }) = self.read_for_write(ticket, deadline, read).await?;
         if let Some(earlier) = earlier {
             return Ok(Lookup::Answered(earlier));
         }
-        permitted(caller, access, name, found).map(Lookup::Topic)
+        let (topic, latest) = value.unzip();
+        let topic = permitted(caller, access, name, At { value: topic, applied })?;
+        Ok(Lookup::Topic(Box::new(topic), latest.flatten().map(|schema| schema.added)))
+    }
+
+    /// Deletes a topic if its entity tag meets the conditions.
+    pub async fn delete_topic_if(
+        &self,
+        cx: &Context,
+        name: String,
+        preconditions: &Preconditions,
+    ) -> Result<TopicDeleted, Error> {
+        let incarnation = preconditions.incarnation();
+        // These conditions do not depend on the version, so they need no entry type that older members lack.
+        if incarnation.is_some() || preconditions.only_demand_existence() {
+            return self.delete_topic(cx, DeleteTopic { name, incarnation }).await;
+        }
+        rules::topic_name(&name).map_err(Error::broken)?;
+        let write = TopicWrite {
+            action: "delete topic",
+            name: &name,
+            access: Access::Admin,
+            preconditions,
+            tagged: Tagged::Settings,
+            ticket: cx.key.ticket_of("delete", &[name.as_bytes(), &preconditions.bytes()]),
+        };
+        let command = |topic: &WholeTopic, (): &()| {
+            let incarnation = topic.topic.stamp.incarnation;
+            let delete =
+                DeleteUnaltered { name: name.clone(), incarnation, version: topic.version };
+            TopicOperation::Topic(TopicCommand::Delete(delete)).into()
+        };
+        match self.write_topic(cx, &write, async { Ok(()) }, command).await? {
+            (at, TopicAnswer::Deleted { incarnation }, _) => {
+                Ok(TopicDeleted { incarnation, index: at.index.0, name })
+            }
+            (_, other, _) => Err(rejected(&name, other)),
+        }
     }
 
     pub async fn delete_topic(
@@ -366,7 +404,7 @@ impl Service {
             let deadline = Deadline::after(&self.node, timeout_ms);
             match self.look_up(cx, &delete.name, Access::Admin, ticket, deadline).await? {
                 Lookup::Answered(earlier) => decode_response(LogId::default(), earlier),
-                Lookup::Topic(topic) => {
+                Lookup::Topic(topic, _) => {
                     let exact = delete_owned(delete, &topic);
                     propose_once(&self.node, &exact, repeated, deadline.left_ms()).await
                 }
@@ -467,13 +505,17 @@ pub(crate) fn deleted(name: String, (at, answer): Committed) -> Result<TopicDele
     }
 }
 
+/// `added` is the entry that added the topic's latest schema.
 fn require_conditions(
     conditions: &Preconditions,
     tagged: Tagged,
     topic: &WholeTopic,
+    added: Option<u64>,
 ) -> Result<(), Error> {
     let (name, incarnation) = (&topic.topic.stamp.name, topic.topic.stamp.incarnation);
     let latest = topic.schemas.latest;
+    let schema_tag =
+        || added.map_or_else(|| "\"0\"".to_owned(), |it| schemas::tag(incarnation, it));
     match tagged {
         Tagged::Settings => conditions.hold(Some(&tag(incarnation, topic.version))).map_err(|_| {
             let why = format!(
@@ -483,10 +525,11 @@ fn require_conditions(
                 .with("incarnation", incarnation)
                 .with("version", topic.version)
         }),
-        Tagged::Schema => conditions.hold(Some(&format!("\"{latest}\""))).map_err(|_| {
+        Tagged::Schema => conditions.hold(Some(&schema_tag())).map_err(|_| {
             let why = format!(
                 "nothing was added: the latest schema version of topic {name} is {latest}, which does not match the \
-                 request's condition; read that version and try again"
+                 request's condition; read that version, and send its ETag (the TAG in `holdfast schema list`) instead \
+                 of a version number"
             );
             Error::new(Kind::PreconditionFailed, "wrong_version", why).with("schema", latest)
         }),

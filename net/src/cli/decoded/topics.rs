@@ -1,4 +1,4 @@
-//! Entries that create or alter a topic, or add a schema.
+//! Entries that create, alter or conditionally delete a topic, or add a schema.
 
 use super::{Description, describe_command, quoted};
 use holdfast_fsm::checked::{CheckedCommand, TopicOperation};
@@ -60,6 +60,12 @@ fn text(command: &TopicCommand) -> String {
             c.incarnation,
             quoted(&c.document)
         ),
+        TopicCommand::Delete(c) => {
+            format!(
+                "topic delete {:?} of incarnation {}, version {}",
+                c.name, c.incarnation, c.version
+            )
+        }
         TopicCommand::Create(c) => {
             let schema = c.schema.as_deref().map(|s| format!(", schema {}", quoted(s)));
             format!(
@@ -88,6 +94,10 @@ fn describe_topic(command: &TopicCommand) -> Description {
             json!({
                 "name": c.name, "incarnation": c.incarnation, "document": super::bytes(&c.document),
             }),
+        ),
+        TopicCommand::Delete(c) => (
+            "delete_unaltered_topic",
+            json!({ "name": c.name, "incarnation": c.incarnation, "version": c.version }),
         ),
         TopicCommand::Create(c) => (
             "create_whole_topic",

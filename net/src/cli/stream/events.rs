@@ -31,6 +31,9 @@ pub(in super::super) struct AppendArgs {
     /// Append only if the stream has this version; 0 means that it never had an event
     #[arg(long, value_name = "VERSION")]
     expect: Option<u64>,
+    /// The history in which the version was read, as `stream read --json` prints it. A restored or recreated stream requires it
+    #[arg(long, value_name = "ID", requires = "expect")]
+    history: Option<String>,
     /// The acknowledgement to wait for. With none, events may be lost
     #[arg(long, value_name = "LEVEL", value_parser = ["quorum", "leader", "none"], default_value = "quorum")]
     ack: String,
@@ -43,7 +46,7 @@ pub(in super::super) struct ReadArgs {
     /// Start after this version [default: at the oldest event]
     #[arg(long, value_name = "VERSION")]
     after: Option<u64>,
-    /// The history in which the version was read, as `stream read --json` prints it. A cluster that was restored requires it
+    /// The history in which the version was read, as `stream read --json` prints it. A restored or recreated stream requires it
     #[arg(long, value_name = "ID", requires = "after")]
     history: Option<String>,
     /// Start after the cursor of this consumer
@@ -82,7 +85,10 @@ pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
         Err(_) => json!({ "value_hex": hex(&bytes) }),
     };
     let events: Vec<Value> = events.into_iter().map(event).collect();
-    let body = json!({ "events": events, "expected_version": args.expect, "ack": args.ack });
+    let mut body = json!({ "events": events, "expected_version": args.expect, "ack": args.ack });
+    if let Some(history) = args.history {
+        body["history"] = history.into();
+    }
     let answer = args.of.ask(Method::POST, "/events", "", &body).await?;
     let (said, name) = (answer.json(), &args.of.name);
     let text = match (&said["first_version"], &said["version"]) {

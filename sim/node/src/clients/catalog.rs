@@ -251,7 +251,10 @@ impl Query {
                 Ok(json!(format!("{:?}", found.ok_or_else(|| rejection("schema_not_found"))?)))
             }
             Method::ListSchemas => {
-                let row = |it: Schema| json!({ "added": it.added, "bytes": it.document.len(), "version": it.version });
+                let row = |it: Schema| {
+                    let tag = format!("{}-{}", whole.topic.stamp.incarnation, it.added);
+                    json!({ "added": it.added, "bytes": it.document.len(), "tag": tag, "version": it.version })
+                };
                 let mut rest = schemas.skip(after as usize);
                 let rows = Vec::from_iter(rest.by_ref().take(self.limit.unwrap_or(1_000)).map(row));
                 let next = rest.next().map(|it| (it.version - 1).to_string());

@@ -3,7 +3,7 @@
 use super::calls::{Call, Family, execute};
 use super::oracle::{self, INVALID, Outcome, Row, rejection, require};
 use super::request::{Request, json, number};
-use super::streams::{NAMES, right};
+use super::streams::{self, NAMES, right};
 use crate::check::ensure;
 use crate::check::quorum::{service_time, truth};
 use crate::check::rights::{Level, Right};
@@ -301,8 +301,8 @@ impl Query {
             self.consumer.as_ref().is_none_or(|it| is_name(it) && self.after.is_none()),
             INVALID,
         )?;
-        let history =
-            self.known.as_deref().or(read.get("value").unwrap_or(read)["history"].as_str());
+        let shown = read.get("value").unwrap_or(read)["history"].as_str();
+        let history = self.known.as_deref().or(shown.and_then(|it| it.split('-').next()));
         // The history is compared once the group exists.
         if self.history.as_deref() == Some("other") && (at > 0 || read["history"].is_string()) {
             return Err(("history_changed".to_owned(), json!({ "history": history })));
@@ -310,8 +310,13 @@ impl Query {
         // A read that waits stays with the incarnation that it has found first.
         let first = (self.floor..at).find_map(|at| Some(stream(at).ok()?.incarnation));
         let first = first.filter(|_| self.wait_ms > Some(0) && read["incarnation"].is_u64());
-        oracle::require_incarnation(self.incarnation.or(first), stream(at)?.incarnation)?;
-        self.page(stream(at)?, history)
+        // A position that names no incarnation means the first stream with the name.
+        let current = stream(at)?.incarnation;
+        let original = streams::first(log, &self.name, at);
+        let implied = original.filter(|_| self.after > Some(0) || self.history.is_some());
+        oracle::require_incarnation(self.incarnation.or(implied).or(first), current)?;
+        let suffix = if original == Some(current) { String::new() } else { format!("-{current}") };
+        self.page(stream(at)?, history.map(|it| format!("{it}{suffix}")).as_deref())
     }
 
     fn page(&self, stream: &Stream, history: Option<&str>) -> Outcome {

@@ -73,7 +73,7 @@ pub(crate) fn conflicts(feature: Feature) -> Vec<Vec<&'static str>> {
             vec![$(vec![$($family::Method::$method.name()),+]),+]
         };
     }
-    let topics = of!(topics: AlterTopic, DeleteTopic, DeleteTopic CreateTopic, AddSchema, Attach, Detach Attach);
+    let topics = of!(topics: AlterTopic, DeleteTopic, DeleteTopicIf, DeleteTopic CreateTopic, AddSchema, Attach, Detach Attach);
     match feature {
         Feature::Keys | Feature::Exports => {
             of!(keys: Put, Put, Delete, Delete Put, RenewKey, Transact)

@@ -53,6 +53,11 @@ pub(super) fn right(level: Level, name: &str, consumer: Option<&str>) -> Right {
     }
 }
 
+/// The incarnation of the first stream that has had this name by an index. A bare version means that stream.
+pub(super) fn first(log: &Log, name: &str, index: u64) -> Option<u64> {
+    (0..=index).find_map(|at| Some(log.model(at).streams().get(name)?.incarnation))
+}
+
 impl Call for Write {
     const METHODS: &[(&str, u64)] = Method::ALL;
 
@@ -165,7 +170,7 @@ impl Call for Write {
                     cx = cx.with_idempotency_key(Some(format!("u{}", world().executor.new_id())));
                 }
                 let applied = world().current_machine().map(|it| it.applied_in_streams());
-                let send = || service.append(&cx, stream(), events.clone(), expected, ack);
+                let send = || service.append(&cx, stream(), events.clone(), expected, None, ack);
                 match send().await? {
                     Progress::Done(appended) => json(&appended),
                     Progress::Pending(it) => {
@@ -190,7 +195,15 @@ impl Call for Write {
         let floor = oracle::fields(result)["applied"].as_u64().unwrap_or(self.floor);
         let states = oracle::states(log, floor, result).into_iter();
         let found = result.as_ref().map(|it| it.get("pending").unwrap_or(it));
-        oracle::explain(found, &mut states.map(|at| self.outcome(request, log, at)))
+        // A request that has found no stream does not affect one that is created while it is in flight.
+        let looks_up = self.operation == Delete || self.incarnation.is_none() && self.has_version();
+        let was_missing = looks_up && first(log, &self.name, floor).is_none();
+        let mut outcomes = states.flat_map(|at| {
+            let missed = was_missing.then_some(Some(0));
+            let required = [self.required(log, at)].into_iter().chain(missed);
+            required.map(move |incarnation| self.outcome(request, log, at, incarnation))
+        });
+        oracle::explain(found, &mut outcomes)
     }
 }
 
@@ -232,8 +245,22 @@ impl Write {
         if let StreamOperation::Append(append) = &self.operation { Some(append) } else { None }
     }
 
-    /// The outcome if the command meets the state at this index.
-    fn outcome(&self, request: &Request, log: &Log, at: u64) -> Outcome {
+    /// True if the operation depends on a version that some event has had.
+    fn has_version(&self) -> bool {
+        match &self.operation {
+            StreamOperation::Append(it) => it.expected > Some(0),
+            Acknowledge { through, .. } => *through > 0,
+            Alter(_) | Delete | Forget { .. } => false,
+        }
+    }
+
+    /// The incarnation that the request means in the state at this index.
+    fn required(&self, log: &Log, at: u64) -> Option<u64> {
+        self.incarnation.or(first(log, &self.name, at).filter(|_| self.has_version()))
+    }
+
+    /// The outcome if the command meets the state at this index, and requires this incarnation.
+    fn outcome(&self, request: &Request, log: &Log, at: u64, incarnation: Option<u64>) -> Outcome {
         let (name, mut deed) = (self.name.clone(), self.operation.clone());
         let [before, after] = [at, at + 1].map(|at| log.model(at).streams().get(&name));
         if let StreamOperation::Append(append) = &mut deed {
@@ -252,7 +279,7 @@ impl Write {
                 let at_ms = oracle::wall_ms(request, after.map(|it| it.incarnation));
                 StreamCommand::Create { name, settings, at_ms }
             }
-            _ => StreamCommand::With { name, incarnation: self.incarnation, deed },
+            _ => StreamCommand::With { name, incarnation, deed },
         };
         let command = StreamRequest { command, delete_acknowledged: self.delete_acknowledged };
         let outcome = oracle::apply(log, at, "stream", command.encode(None, 0));

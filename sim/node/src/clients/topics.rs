@@ -18,7 +18,7 @@ use holdfast_fsm::child::CreateChild;
 use holdfast_fsm::command::{AttachChild, DetachChild};
 use holdfast_fsm::policy::{Compatibility, PolicyChange};
 use holdfast_fsm::topics::{
-    AddSchema, AlterTopic, CreateWhole, TopicChange, TopicCommand, TopicOwner,
+    AddSchema, AlterTopic, CreateWhole, DeleteUnaltered, TopicChange, TopicCommand, TopicOwner,
 };
 use holdfast_fsm::view::WholeTopic;
 use holdfast_fsm::{Command, CreateTopic, DeleteTopic};
@@ -34,7 +34,8 @@ use std::rc::Rc;
 methods! {
     CreateTopic "create_topic" 3,
     AlterTopic "alter_topic" 8,
-    DeleteTopic "delete_topic" 3,
+    DeleteTopic "delete_topic" 2,
+    DeleteTopicIf "delete_topic_if" 1,
     AddSchema "add_schema" 6,
     Attach "attach" 5,
     Detach "detach" 2,
@@ -121,6 +122,12 @@ impl Call for Write {
                 (None, None, None);
             write.link = write.link.map(|it| Link { parent_incarnation: None, tails: None, ..it });
         }
+        // Without a tag it would be the other method.
+        if write.method == Method::DeleteTopicIf && write.conditions.only_demand_existence() {
+            let found = log.latest().topic(&write.name);
+            let current = found.map_or(tag(1, 1), |it| tag(it.topic.stamp.incarnation, it.version));
+            write.conditions.matches = Some(Tags::These(vec![(true, current)]));
+        }
         write
     }
 
@@ -142,7 +149,9 @@ impl Call for Write {
             _ if self.link.is_some() || self.method == Method::Detach => Right::Operate,
             Method::CreateTopic if self.owner().is_some() => Right::topic(Level::Admin, name),
             Method::CreateTopic => Right::topic(Level::Write, name),
-            Method::AlterTopic | Method::AddSchema if !is_name(name) => oracle::everybody(),
+            Method::AlterTopic | Method::AddSchema | Method::DeleteTopicIf if !is_name(name) => {
+                oracle::everybody()
+            }
             Method::AddSchema => Right::whole_topic(Level::Write, name, request.floor..=end),
             _ => Right::whole_topic(Level::Admin, name, request.floor..=end),
         }
@@ -189,6 +198,7 @@ impl Call for Write {
             }
             Method::Attach => json(&service.attach(&cx, name, body(fields)).await?),
             Method::Detach => json(&service.detach(&cx, name, incarnation).await?),
+            Method::DeleteTopicIf => json(&service.delete_topic_if(&cx, name, conditions).await?),
             Method::DeleteTopic => {
                 json(&service.delete_topic(&cx, DeleteTopic { name, incarnation }).await?)
             }
@@ -210,6 +220,7 @@ impl Call for Write {
             Method::AlterTopic => self.alter(log, read, at),
             Method::AddSchema => self.add_schema(log, at, result),
             Method::Attach => self.attach(log, read, at, result.is_ok()),
+            Method::DeleteTopicIf => self.delete_if(log, at),
             Method::DeleteTopic | Method::Detach => self.remove(request, log, read, at),
         };
         oracle::explain(result.as_ref(), &mut pairs.map(outcome))?;
@@ -217,7 +228,7 @@ impl Call for Write {
         world.mark(if self.link.is_some() { "link-attached" } else { "topic-changed" });
         // Only the owner of the version that is altered, or of the incarnation that is deleted, needs no role.
         let first = match self.method {
-            Method::AlterTopic => states[0],
+            Method::AlterTopic | Method::DeleteTopicIf => states[0],
             Method::DeleteTopic => number(response, "incarnation").max(request.floor),
             _ if self.link.is_none() => return Ok(()),
             _ => return request.claim(Right::Operate).since(world, log, request.floor),
@@ -231,6 +242,11 @@ impl Call for Write {
 fn tag(incarnation: u64, version: u64) -> String {
     let altered = if version == incarnation { String::new() } else { format!("-{version}") };
     format!("\"{incarnation}{altered}\"")
+}
+
+/// `added` is the entry that added the latest schema, or zero.
+fn schema_tag(incarnation: u64, added: u64) -> String {
+    if added == 0 { "\"0\"".to_owned() } else { format!("\"{incarnation}-{added}\"") }
 }
 
 pub(super) fn existing(model: &Model, name: &str) -> Result<WholeTopic, Rejection> {
@@ -302,12 +318,13 @@ impl Write {
             delay_ms: new.delay_ms,
             tails: draw.maybe("with-tails", 600, |_| new.tails),
         });
+        let mut current = tag(incarnation, version);
         if method == Method::AddSchema {
-            incarnation = draw.near("schema", draw.model.schemas(&name).len() as u64);
+            let added = draw.model.schemas(&name).last().map_or(0, |it| it.added);
+            current = schema_tag(incarnation, draw.near("schema", added));
         }
-        let version = if method == Method::AddSchema { incarnation } else { version };
         let tags = |draw: &mut Draw<'_>| {
-            let ours = (draw.choices.chance("strong", 800), tag(incarnation, version));
+            let ours = (draw.choices.chance("strong", 800), current.clone());
             let these = draw.one_of("tags", &[vec![ours.clone()], vec![(true, tag(1, 1)), ours]]);
             if draw.choices.chance("any", 200) { Tags::Any } else { Tags::These(these) }
         };
@@ -429,14 +446,27 @@ impl Write {
             change != TopicChange::default() || self.policy != PolicyChange::default(),
             INVALID,
         )?;
-        if !self.meets_conditions(&tag(incarnation, version)) {
-            let current = json!({ "incarnation": incarnation, "version": version });
-            return Err(("precondition_failed".to_owned(), current));
-        }
+        self.require_tag(incarnation, version)?;
         let alter = AlterTopic { name: self.name.clone(), incarnation, version, change };
         let mut altered = self.apply(log, at, TopicOperation::Topic(TopicCommand::Alter(alter)))?;
         altered["name"] = json(&self.name);
         Ok(altered)
+    }
+
+    fn delete_if(&self, log: &Log, at: u64) -> Outcome {
+        let WholeTopic { topic, version, .. } = existing(log.model(at), &self.name)?;
+        let incarnation = topic.stamp.incarnation;
+        self.require_tag(incarnation, version)?;
+        let delete = DeleteUnaltered { name: self.name.clone(), incarnation, version };
+        let mut deleted = apply(log, at, "topic", TopicCommand::Delete(delete).encode(None, 0))?;
+        deleted["name"] = json(&self.name);
+        Ok(deleted)
+    }
+
+    fn require_tag(&self, incarnation: u64, version: u64) -> Result<(), Rejection> {
+        let current = json!({ "incarnation": incarnation, "version": version });
+        require(self.meets_conditions(&tag(incarnation, version)), "precondition_failed")
+            .map_err(|(code, _)| (code, current))
     }
 
     fn meets_conditions(&self, tag: &str) -> bool {
@@ -456,7 +486,8 @@ impl Write {
         let existed = result.as_ref().is_ok_and(|it| it["existed"] == true);
         // The node compares schemas in a later state than the one in which it evaluates the conditions.
         let was_compared = result.as_ref().is_err_and(|it| it.code == INCOMPATIBLE);
-        if !was_compared && !self.meets_conditions(&format!("\"{}\"", schemas.latest)) {
+        let added = model.schemas(&name).last().map_or(0, |it| it.added);
+        if !was_compared && !self.meets_conditions(&schema_tag(topic.stamp.incarnation, added)) {
             return Err(("wrong_version".to_owned(), json!({ "schema": schemas.latest })));
         }
         let (old, new) = (width(model, &name), Some(self.schema));

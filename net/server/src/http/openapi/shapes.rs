@@ -97,7 +97,7 @@ const ONCE: Header = ("Idempotency-Key", "Retries with the same key are applied 
 const IF_MATCH: Header = ("If-Match", "Apply only if the resource still has this `ETag`");
 const IF_NONE_MATCH: Header = ("If-None-Match", "`*`: apply only if the resource does not exist");
 const IF_LATEST: Header =
-    ("If-Match", "Add only if this is the latest version, as in `\"2\"`; `\"0\"` if there is none");
+    ("If-Match", "Add only if the latest version has this `ETag`; `\"0\"` if there is none");
 const IF_EXISTS: Header = ("If-Match", "`*`: apply only if the resource exists");
 
 /// The shape of a route.

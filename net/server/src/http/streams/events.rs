@@ -31,6 +31,8 @@ pub(in crate::http) struct NewEvents {
     events: Vec<NewEvent>,
     /// Append only if the stream has this version; 0 means that it never had an event.
     expected_version: Option<u64>,
+    /// The `history` of the page from which that version was read. A restored or recreated stream requires it.
+    history: Option<String>,
     #[serde(default)]
     ack: Waited,
 }
@@ -51,7 +53,7 @@ pub(in crate::http) struct EventsQuery {
     consumer: Option<String>,
     /// Only if the stream is this incarnation
     incarnation: Option<u64>,
-    /// Only if this is still the `history` of an earlier page. A cluster that was restored requires it with `after`
+    /// Only if this is still the `history` of an earlier page. A restored or recreated stream requires it with `after`
     history: Option<String>,
     /// Maximum number of events: 100 by default, capped at 1,000
     limit: Option<usize>,
@@ -69,7 +71,7 @@ pub(in crate::http) struct Acknowledgement {
     /// Allow the cursor to move backwards.
     #[serde(default)]
     rewind: bool,
-    /// The `history` of the page from which the version was read. A cluster that was restored requires it.
+    /// The `history` of the page from which the version was read. A restored or recreated stream requires it.
     history: Option<String>,
 }
 
@@ -85,13 +87,14 @@ pub(in crate::http) async fn append(
     let (cx, stream) = target(cx, path?.0, query)?;
     service.may_use_stream(&cx, Access::Write, &stream.name, None)?;
     let (_room, body) = large_json(&service, body, BODY_MAX).await?;
-    let NewEvents { events, expected_version, ack } =
+    let NewEvents { events, expected_version, history, ack } =
         object(&body, r#"{"events": [{"value": ...}], ...}"#)?;
     let value = |(place, event): (usize, NewEvent)| {
         value_of(event.value, event.value_hex).map_err(|e| e.of_part("events", place))
     };
     let events = events.into_iter().enumerate().map(value).collect::<Result<_, _>>()?;
-    Ok(progress(service.append(&cx, stream, events, expected_version, ack.into()).await?))
+    let history = history.as_deref();
+    Ok(progress(service.append(&cx, stream, events, expected_version, history, ack.into()).await?))
 }
 
 pub(in crate::http) async fn read(
