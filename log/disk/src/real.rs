@@ -78,7 +78,8 @@ impl RealDisk {
         Self { watch: Some(watch), ..self }
     }
 
-    /// A disk rooted at a directory that is created, with its parents, if it does not exist.
+    /// A disk rooted at a directory that is created, with its parents, if it does not exist. A new root has mode 0750, so
+    /// that only its owner and its group can enter it.
     ///
     /// # Errors
     /// The operating system's error.
@@ -103,7 +104,9 @@ impl RealDisk {
             }
         }
         for dir in missing.iter().rev() {
-            if let Err(e) = fs::create_dir(dir)
+            let created =
+                if *dir == root { private::create_root(dir) } else { fs::create_dir(dir) };
+            if let Err(e) = created
                 && e.kind() != io::ErrorKind::AlreadyExists
             {
                 return Err(with_context("create directory", dir, &e));

@@ -6,8 +6,9 @@ use crate::records::{self, Files, PAGE, blocking};
 use holdfast::broker::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -43,7 +44,8 @@ impl Outbox {
     pub(crate) async fn open(data_dir: PathBuf) -> io::Result<Self> {
         blocking(move || {
             let directory = data_dir.join("outbox");
-            fs::create_dir_all(&directory)?;
+            // Other accounts may be able to enter the data directory.
+            DirBuilder::new().recursive(true).mode(0o750).create(&directory)?;
             File::open(data_dir)?.sync_all()?;
             let files = Files::default();
             let queues = Arc::new(Mutex::new(waiting(&files, &directory)?));

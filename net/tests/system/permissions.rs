@@ -11,7 +11,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn state_is_private_and_partition_data_follows_the_umask() {
+fn state_is_private_and_partition_data_is_closed_to_other_accounts() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, image) = (dir.path().join("n1"), dir.path().join("image"));
     let dev = Dev::start(dir.path(), 1, &[]);
@@ -27,13 +27,15 @@ fn state_is_private_and_partition_data_follows_the_umask() {
     }
     let plain = dir.path().join("plain");
     fs::create_dir(&plain).expect("created");
-    for shared in [data.clone(), data.join("data"), data.join("data/topics")] {
-        assert_eq!(mode(&shared), mode(&plain), "{}", shared.display());
-    }
+    // The group keeps what the umask gives it.
+    assert_eq!(mode(&data), mode(&plain) & 0o750);
+    assert_eq!(mode(&data.join("data")), mode(&plain) & 0o770);
+    assert_eq!(mode(&data.join("data/topics")), mode(&plain));
 
     let imported = dir.path().join("imported");
     let target = imported.to_str().expect("UTF-8");
     done(&holdfast(&["import", image, "--name", "n1", "--data-dir", target]));
+    assert_eq!(mode(&imported), mode(&plain) & 0o750);
     assert_eq!(mode(&imported.join("snap")), 0o700);
 
     // As an earlier release left them.
@@ -42,8 +44,19 @@ fn state_is_private_and_partition_data_follows_the_umask() {
         fs::create_dir_all(path).expect("created");
         fs::set_permissions(path, Permissions::from_mode(0o755)).expect("changed");
     }
+    let set_modes = |mode| {
+        for name in ["data", "data/topics"] {
+            fs::set_permissions(data.join(name), Permissions::from_mode(mode)).expect("changed");
+        }
+    };
+    set_modes(0o755);
     let dev = Dev::start_at(dir.path(), 1, port, &[]);
     eventually("all are private", || private.iter().all(|path| mode(path) == 0o700).then_some(()));
-    assert_eq!(mode(&data.join("data")), mode(&plain));
+    assert_eq!(mode(&data.join("data")), 0o750);
     dev.stop();
+
+    // A broker with another user writes here.
+    set_modes(0o777);
+    Dev::start_at(dir.path(), 1, port, &[]).stop();
+    assert_eq!(mode(&data.join("data")), 0o777);
 }

@@ -35,7 +35,9 @@ pub const DATA_DIR: &str = "data";
 pub(super) const VOLUME_FILE: &str = "data/volume";
 pub(super) const INVENTORY_FILE: &str = "data/inventory";
 pub(super) const HISTORY_DIR: &str = "data/history";
-pub(super) const TOPICS_DIR: &str = "data/topics";
+/// The folder with the copies of partitions.
+#[doc(hidden)]
+pub const TOPICS_DIR: &str = "data/topics";
 pub(super) const TRASH_DIR: &str = "data/trash";
 pub(super) const TMP_DIR: &str = "data/tmp";
 /// Its directories, parents first.

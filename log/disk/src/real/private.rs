@@ -1,6 +1,9 @@
-//! Permissions of the directories that hold replicated state, which includes password hashes and secrets.
+//! Permissions of a data directory.
 //!
-//! Other directories follow the umask, because a broker that runs as another user may share the partition data.
+//! The replicated state includes password hashes and secrets, so only the owner may read it. A broker that runs as
+//! another user may share the partition data, so the rest is also open to the directory's group.
+//!
+//! Invariant: other accounts cannot enter the folders at the top. Everything below them can therefore follow the umask.
 
 use super::RealFile;
 use crate::{Disk, DiskFile, Mode};
@@ -14,11 +17,23 @@ use std::path::Path;
 pub const PRIVATE: [&str; 3] = ["store", "snap", "log"];
 /// The permission bits of group and others.
 const NOT_OWNER: u32 = 0o077;
+/// The permission bits of others.
+const OTHERS: u32 = 0o007;
+
+/// Creates the root directory of a disk.
+pub(super) fn create_root(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o750).create(path)
+}
 
 /// Creates the directory `path`, whose path relative to the root is `relative`.
 pub(super) fn create_dir(relative: &str, path: &Path) -> io::Result<()> {
-    let mode = if PRIVATE.contains(&relative) { 0o777 & !NOT_OWNER } else { 0o777 };
-    DirBuilder::new().mode(mode).create(path)
+    let withheld = match relative {
+        _ if PRIVATE.contains(&relative) => NOT_OWNER,
+        _ if relative.contains('/') => 0,
+        // The root may be open to everybody, as a mount point often is.
+        _ => OTHERS,
+    };
+    DirBuilder::new().mode(0o777 & !withheld).create(path)
 }
 
 impl super::RealDisk {

@@ -2,23 +2,45 @@
 
 use holdfast_env as env;
 use holdfast_log::RealDisk;
+use holdfast_partitions::plane::{DATA_DIR, TOPICS_DIR};
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Restricts the state of every Raft group, and the state that `recover` set aside, to its owner.
+/// Restricts the state of every Raft group, and the state that `recover` set aside, to its owner. Closes the
+/// partition storage to other accounts.
 ///
 /// A failure is only logged: some file systems have no modes, and the node works without them.
 pub(super) fn restrict(data_dir: &Path) {
     // A simulated disk has no modes.
     if env::simulation().is_none()
-        && let Err(e) = restrict_below(data_dir)
+        && let Err(e) = restrict_below(data_dir).and(restrict_partitions(data_dir))
     {
         tracing::warn!(
-            "other users may be able to read password hashes and secrets in {}: {e}; make the node's user the \
+            "other users may be able to read records, password hashes and secrets in {}: {e}; make the node's user the \
              owner of this directory and its content",
             data_dir.display()
         );
     }
+}
+
+/// Leaves the storage as it is if another account may write the topics. That is a broker, which may not be in the group.
+fn restrict_partitions(data_dir: &Path) -> io::Result<()> {
+    const OTHERS: u32 = 0o007;
+    const SHARED_WRITES: u32 = 0o022;
+    let topics = match fs::metadata(data_dir.join(TOPICS_DIR)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => found?,
+    };
+    let is_own = topics.uid() == rustix::process::geteuid().as_raw();
+    let is_shared = !is_own || topics.mode() & SHARED_WRITES != 0;
+    let storage = data_dir.join(DATA_DIR);
+    let mode = fs::metadata(&storage)?.mode();
+    if is_shared || mode & OTHERS == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(storage, Permissions::from_mode(mode & !OTHERS))
 }
 
 fn restrict_below(dir: &Path) -> io::Result<()> {
@@ -30,7 +52,7 @@ fn restrict_below(dir: &Path) -> io::Result<()> {
 
 /// The directories in `dir` whose names start with `prefix`. Symbolic links are not followed.
 fn subdirectories(dir: &Path, prefix: &str) -> io::Result<Vec<PathBuf>> {
-    let entries = match std::fs::read_dir(dir) {
+    let entries = match fs::read_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
