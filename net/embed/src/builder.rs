@@ -28,9 +28,7 @@ pub struct Builder {
 impl Builder {
     /// A member with this name, which keeps its log and state in `data_dir`.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
-        let inner = holdfast_host::Builder::new(name, data_dir)
-            .front_end(FrontEnd::Crate)
-            .compare_states(Duration::from_secs(10));
+        let inner = holdfast_host::Builder::new(name, data_dir).front_end(FrontEnd::Crate);
         Self { inner, timeout: Duration::from_secs(10), accept_loss: false, invalid: None }
     }
 

@@ -50,7 +50,7 @@ pub struct Builder {
     insecure_plaintext: bool,
     timing: Option<Timing>,
     snapshot_entries: Option<u64>,
-    compare_interval: Option<Duration>,
+    compare_interval: Duration,
     front_end: FrontEnd,
     segment_bytes: u64,
     store_settings: StoreSettings,
@@ -71,7 +71,7 @@ impl Builder {
             insecure_plaintext: false,
             timing: None,
             snapshot_entries: None,
-            compare_interval: None,
+            compare_interval: Duration::from_secs(10),
             front_end: FrontEnd::Host,
             segment_bytes: 16 << 20,
             store_settings: StoreSettings::default(),
@@ -181,10 +181,10 @@ impl Builder {
         Self { segment_bytes, ..self }
     }
 
-    /// Makes the members compare their application's state, at most this often. By default they compare only the
-    /// entries that they have applied.
+    /// The time between two comparisons of the states of an [`App`] in group 0. The default is 10 seconds, and
+    /// [`Duration::MAX`] turns them off.
     pub fn compare_states(self, interval: Duration) -> Self {
-        Self { compare_interval: Some(interval), ..self }
+        Self { compare_interval: interval, ..self }
     }
 
     /// Starts a host that replicates a plain in-memory type. See [`Builder::start`].

@@ -10,12 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Completes rolling upgrades, commits deadlines, and compares the members' states at this interval, until the host stops.
-pub(crate) fn maintain<A: Protocol>(
-    host: Arc<HostCore>,
-    view: View<A>,
-    interval: Option<Duration>,
-) {
-    let interval = interval.filter(|interval| *interval != Duration::MAX);
+pub(crate) fn maintain<A: Protocol>(host: Arc<HostCore>, view: View<A>, interval: Duration) {
+    let interval = (interval != Duration::MAX).then_some(interval);
     host.is_checking_state.store(interval.is_some(), Ordering::Relaxed);
     if interval.is_none() {
         view.examiner().forget_dispute();

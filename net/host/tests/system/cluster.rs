@@ -16,7 +16,8 @@ use tokio::net::TcpListener;
 /// Only a failing test waits this long.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Elections start after one to two seconds. More would slow every stop, because the last leader tries to hand over.
-const TIMING: Timing = Timing { heartbeat_ms: 50, election_min_ms: 1000, election_max_ms: 2000 };
+pub(crate) const TIMING: Timing =
+    Timing { heartbeat_ms: 50, election_min_ms: 1000, election_max_ms: 2000 };
 /// The members that bootstrap a cluster.
 pub(crate) const INITIAL: [&str; 3] = ["n1", "n2", "n3"];
 

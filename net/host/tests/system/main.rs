@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod divergence;
 mod documentation;
 mod failures;
 mod membership;
