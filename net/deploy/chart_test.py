@@ -282,23 +282,40 @@ class WithoutCluster(unittest.TestCase):
 
 
 class Start(unittest.TestCase):
-    def bootstraps(self, setup=True, **env):
+    def bootstraps(self, setup: bool = True, **changes: str) -> bool:
         spec = pod(render(replicas=5, setup=setup))
-        self.assertIn("BOOTSTRAP_DEADLINE", variables(spec))
-        env["HOLDFAST_CLUSTER_STATE"] = "new"
+        env = {"BOOTSTRAP_STATE": "new", "BOOTSTRAP_DEADLINE": "101"}
+        self.assertLessEqual(env.keys(), variables(spec).keys())
         env["HOLDFAST_INITIAL_MEMBERS"] = variables(spec)["HOLDFAST_INITIAL_MEMBERS"]
         command = spec["containers"][0]["command"]
-        return "new" in run_with_mocks(command, env, date="echo 100", holdfast='echo "$HOLDFAST_CLUSTER_STATE"')
+        arguments = run_with_mocks(command, env | changes, date="echo 100", holdfast='echo "$@"')
+        self.assertIn(arguments, ["serve\n", "serve --cluster-state new\n"])
+        return "new" in arguments
 
-    def test_bootstrap_ends_at_the_deadline_if_there_is_one(self):
-        self.assertTrue(self.bootstraps())
-        self.assertTrue(self.bootstraps(BOOTSTRAP_DEADLINE="101"))
-        self.assertFalse(self.bootstraps(BOOTSTRAP_DEADLINE="100"))
-        self.assertFalse(self.bootstraps(setup=False, BOOTSTRAP_DEADLINE="100"))
+    def test_bootstrap_needs_a_deadline_in_the_future(self):
+        for setup in [True, False]:
+            self.assertTrue(self.bootstraps(setup))
+            for deadline in ["100", "", "tomorrow"]:
+                self.assertFalse(self.bootstraps(setup, BOOTSTRAP_DEADLINE=deadline))
+
+    def test_a_pod_that_returns_after_the_setup_does_not_bootstrap(self):
+        for state in ["existing", ""]:
+            self.assertFalse(self.bootstraps(BOOTSTRAP_STATE=state))
 
     def test_only_listed_pods_bootstrap(self):
         self.assertTrue(self.bootstraps(HOLDFAST_NAME="holdfast-2"))
         self.assertFalse(self.bootstraps(HOLDFAST_NAME="holdfast-3"))
+
+    def test_no_reused_value_enables_bootstrap(self):
+        current = stateful_set(render(setup=False))
+        for name, value in [
+            ("HOLDFAST_CLUSTER_STATE", "new"),
+            ("HOLDFAST_CLUSTER_STATE", "'New'"),
+            ("BOOTSTRAP_STATE", "new"),
+        ]:
+            with self.subTest(value), self.assertRaisesRegex(Rejected, name):
+                upgrade([current], setup=False, env={name: value})
+        self.assertEqual(stateful_set(upgrade([current], setup=False, env={"HOLDFAST_CLUSTER_STATE": None})), current)
 
 
 class Scale(unittest.TestCase):

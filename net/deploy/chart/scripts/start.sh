@@ -18,13 +18,20 @@ setup() {
 if [ "${SETUP_POD:-}" = "$HOLDFAST_NAME" ]; then
   (export HOME=/nonexistent; until sleep 2 && setup; do :; done) &
 fi
-# Bootstrap ends even if Helm was interrupted before its last hook, or the operator has left the config map in place.
-if [ -n "${BOOTSTRAP_DEADLINE:-}" ] && [ "$(date +%s)" -ge "$BOOTSTRAP_DEADLINE" ]; then
-  unset HOLDFAST_CLUSTER_STATE
+bootstraps() {
+  [ "${BOOTSTRAP_STATE:-}" = new ] || return
+  # Bootstrap ends even if Helm was interrupted before its last hook, or the operator has left the config map in place.
+  if ! [ "$(date +%s)" -lt "${BOOTSTRAP_DEADLINE:-0}" ]; then
+    echo "not bootstrapping: the bootstrap config map needs a deadline in the future, in seconds since 1970" >&2
+    return 1
+  fi
+  # A pod that is not listed joins later, and would fail to start with bootstrap enabled.
+  case $HOLDFAST_INITIAL_MEMBERS in
+    *"$HOLDFAST_NAME"*) ;;
+    *) return 1 ;;
+  esac
+}
+if bootstraps; then
+  exec holdfast serve --cluster-state new
 fi
-# A pod that is not listed joins later, and would fail to start with bootstrap enabled.
-case $HOLDFAST_INITIAL_MEMBERS in
-  *"$HOLDFAST_NAME"*) ;;
-  *) unset HOLDFAST_CLUSTER_STATE ;;
-esac
 exec holdfast serve

@@ -2,7 +2,7 @@
 {{- $name := .Release.Name }}
 
 {{- $reserved := dict
-  "env" (list "ADMIN" "BOOTSTRAP_DEADLINE" "HOLDFAST_NAME" "NAMESPACE" "SETUP_FLAGS" "SETUP_POD" "STOP_WAIT_SECONDS")
+  "env" (list "ADMIN" "BOOTSTRAP_DEADLINE" "BOOTSTRAP_STATE" "HOLDFAST_NAME" "NAMESPACE" "SETUP_FLAGS" "SETUP_POD" "STOP_WAIT_SECONDS")
   "podSpec" (list "containers" "hostname" "subdomain" "volumes")
 }}
 {{- range $section, $keys := $reserved }}
@@ -16,8 +16,8 @@
 {{- if and .Values.setup (has (.Values.admin | default "") (list "" "chart-backup")) }}
 {{- fail "admin must be a user name other than chart-backup" }}
 {{- end }}
-{{- if and .Values.setup (eq ((.Values.env).HOLDFAST_CLUSTER_STATE | toString) "new") }}
-{{- fail "env.HOLDFAST_CLUSTER_STATE=new needs setup=false, because the setup decides when to bootstrap" }}
+{{- if contains "new" ((.Values.env).HOLDFAST_CLUSTER_STATE | toString | lower) }}
+{{- fail (printf "a value cannot enable bootstrap: pass --set env.HOLDFAST_CLUSTER_STATE=null. A new cluster with setup=false needs the config map %s-bootstrap; see \"Install from rendered manifests\" in the manual" $name) }}
 {{- end }}
 
 {{- $env := .Values.env | default dict }}

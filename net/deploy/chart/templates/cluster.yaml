@@ -115,7 +115,7 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             {{- if not (hasKey $env "HOLDFAST_CLUSTER_STATE") }}
             # Without the config map the state is `existing`, and empty volumes never bootstrap a second cluster.
-            - name: HOLDFAST_CLUSTER_STATE
+            - name: BOOTSTRAP_STATE
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-bootstrap, key: cluster_state, optional: true}
             {{- end }}
