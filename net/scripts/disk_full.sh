@@ -131,12 +131,12 @@ for i in 1 2 3; do
 name = "n$i"
 data_dir = "$dir/n$i/data"
 http_addr = "127.0.0.1:$((http_base + i - 1))"
-cluster_state = "new"
 insecure_loopback = true
 segment_bytes = 524288
 snapshot_entries = 2000
 initial_members = [ $members ]
 EOF
+  "$bin" init --config "$dir/n$i.toml" >/dev/null
   launch "n$i"
 done
 writes() { [ "$(put n1 kept)" = 200 ]; }

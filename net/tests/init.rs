@@ -1,6 +1,7 @@
 //! `holdfast init` lets a directory bootstrap once.
 
 use crate::common::{Cluster, Testbed, binary, disk, done, holdfast, stderr, text, wait_not_ready};
+use std::fs;
 use std::process::Output;
 
 fn init(trio: &Cluster, node: u16) -> Output {
@@ -104,4 +105,42 @@ fn another_programs_directory_is_not_marked() {
     for _ in 0..2 {
         assert_rejected(&init(&trio, 0), "letter.txt");
     }
+}
+
+#[test]
+fn a_file_or_a_variable_does_not_bootstrap_and_a_node_with_data_still_starts() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.must(&["kv", "put", "colour", "blue"]);
+    trio.stop_all();
+    let start = |trio: &mut Cluster, node, more: &[&str]| {
+        let mut program = binary();
+        if node == 2 {
+            program.env("HOLDFAST_CLUSTER_STATE", "New");
+        }
+        trio.start(node, program, more);
+    };
+    for node in 0..2 {
+        let config = trio.data(node).with_extension("toml");
+        let rest = fs::read_to_string(&config).expect("a file");
+        fs::write(&config, format!("cluster_state = \"new\"\n{rest}")).expect("written");
+        let checked = done(&holdfast(&["config", "check", "--config", text(&config)]));
+        assert!(checked.contains("warning: ") && checked.contains("holdfast init"), "{checked}");
+    }
+
+    // No volume is mounted.
+    for node in 0..3 {
+        let empty = trio.data(node).with_extension("empty");
+        start(&mut trio, node, &["--data-dir", text(&empty)]);
+    }
+    for node in 0..3 {
+        wait_not_ready(trio.port + node, &["put its directory back", "holdfast init"]);
+    }
+    trio.stop_all();
+    for node in 0..3 {
+        start(&mut trio, node, &[]);
+    }
+    trio.all_ready();
+    assert_eq!(trio.must(&["kv", "get", "colour", "--linearizable"]).trim(), "blue");
 }

@@ -57,6 +57,8 @@ pub(super) struct Sources {
 /// The settings of each source. A later source overrides an earlier one.
 pub(super) struct Layers {
     file: Option<(PathBuf, File)>,
+    /// The notes about the file.
+    notes: Vec<Note>,
     environment: Environment,
     flags: File,
 }
@@ -75,12 +77,13 @@ impl Sources {
         let file = self.config.as_deref().or(environment.file.as_deref());
         let file = file.map(|file| {
             let file = path::absolute("--config", file)?;
-            let said = File::read(&file)?;
-            Ok((file, said))
+            let (said, notes) = File::read(&file)?;
+            Ok(((file, said), notes))
         });
-        let file = file.transpose().map_err(usage)?;
+        let (file, notes) = file.transpose().map_err(usage)?.unzip();
         Ok(Layers {
             file,
+            notes: notes.unwrap_or_default(),
             environment,
             flags: File { settings: self.settings, tables: self.tables },
         })
@@ -99,7 +102,7 @@ impl Layers {
         let (environment, flags) = (self.environment.said(), self.flags.clone());
         let tables = file.tables.overlaid(environment.tables).overlaid(flags.tables);
         let mut checked = self.settings().check_with(tables).map_err(usage)?;
-        checked.notes.splice(0..0, self.environment.notes.iter().cloned());
+        checked.notes.splice(0..0, self.notes.iter().chain(&self.environment.notes).cloned());
         Ok(checked)
     }
 }

@@ -79,7 +79,7 @@ impl Claimed {
             let name = file.settings.name.clone().unwrap_or_default();
             let path = self.dir.join(format!("{name}.toml"));
             if path.exists() {
-                let old = File::read(&path).map_err(|e| Failure::usage(e.to_string()))?;
+                let (old, _) = File::read(&path).map_err(|e| Failure::usage(e.to_string()))?;
                 let changed = changes_of(&old, file)?;
                 if !changed.is_empty() {
                     changes.push(format!("{name}.toml changes: {}", changed.join(", ")));

@@ -33,7 +33,7 @@ pub(super) fn run(args: InitArgs) -> Result<(), Failure> {
     print_line(&match args.json {
         true => json!({ "data_dir": dir }).to_string(),
         false => format!(
-            "{dir} is ready for a new cluster. Run this command on every initial member, and start them."
+            "{dir} is ready for a new cluster. Run this command on every initial member, and start each within an hour."
         ),
     });
     Ok(())

@@ -2,11 +2,14 @@
 
 use crate::common::nodes::{alone, wait_until_ready};
 use crate::common::{
-    Process, binary, done, eventually, free_ports, holdfast, json, serve_among, stderr,
+    Cluster, Process, binary, done, eventually, free_ports, holdfast, json, serve_among, stderr,
+    text, wait_not_ready,
 };
 use serde_json::Value;
+use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 fn start(port: u16, dir: &Path, more: &[&str]) -> Process {
     let mut command = binary();
@@ -157,4 +160,31 @@ fn a_relative_path_in_the_file_is_relative_to_the_file() {
     resolves_to(&elsewhere, true);
     std::fs::rename(etc.join("token"), elsewhere.join("token")).expect("moved");
     resolves_to(&elsewhere, true);
+}
+
+/// A mark beneath a mount point is as old as the installation when the volume goes missing.
+#[test]
+fn a_forgotten_mark_does_not_bootstrap_until_it_is_renewed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::over(dir.path());
+    let init =
+        |trio: &Cluster, node| done(&holdfast(&["init", "--data-dir", text(&trio.data(node))]));
+    let now = SystemTime::now();
+    let times = [now - Duration::from_mins(61), now + Duration::from_hours(24), UNIX_EPOCH];
+    for (node, written) in (0..3).zip(times) {
+        init(&trio, node);
+        let mark = File::open(trio.data(node).join("bootstrap")).expect("the mark");
+        mark.set_modified(written).expect("changed");
+    }
+    trio.start_all();
+    for node in 0..3 {
+        wait_not_ready(trio.port + node, &["put its directory back", "holdfast init"]);
+    }
+    for node in 0..3 {
+        let log = trio.stop_with_log(node);
+        assert!(log.contains("has expired"), "{log}");
+        init(&trio, node);
+    }
+    trio.start_all();
+    trio.all_ready();
 }

@@ -6,6 +6,7 @@ use crate::released_partitions::{configure, partition, records, start, start_con
 use crate::releases::{repeats_reads, serves};
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 
 /// The members n1 to n3 are in the fixture's directories after these numbers.
 const UPGRADED: u16 = 30;
@@ -52,6 +53,9 @@ fn directories_that_0_2_0_initialized_bootstrap_with_its_certificates() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = configured(dir.path(), INITIALIZED);
     for node in MEMBERS {
+        // The archive has kept the date of the mark, which has expired since.
+        let mark = fs::File::open(cluster.data(INITIALIZED + node).join("bootstrap"));
+        mark.and_then(|mark| mark.set_modified(SystemTime::now())).expect("the fixture has it");
         cluster.start(node, binary(), &[]);
     }
     let endpoint = format!("https://127.0.0.1:{}", cluster.port);

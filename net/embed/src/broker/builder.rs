@@ -4,7 +4,8 @@ use super::{Node, Records};
 use crate::{Error, ErrorKind};
 use holdfast_host::internal::FrontEnd;
 use holdfast_host::peer::auth::Token;
-use holdfast_node::config::{ClusterState, Config, ConfigError, File, MemberEntry};
+use holdfast_node::config::{ClusterState, Config, ConfigError, File, MemberEntry, Note};
+use holdfast_node::restore::ReturningAccess;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub struct Builder {
     file: File,
     token: Option<Result<Token, Error>>,
     pub(super) accept_loss: bool,
+    pub(super) returning_access: ReturningAccess,
 }
 
 impl Builder {
@@ -24,11 +26,12 @@ impl Builder {
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         let mut file = File::default();
         (file.settings.name, file.settings.data_dir) = (Some(name.into()), Some(data_dir.into()));
-        Self { file, token: None, accept_loss: false }
+        Self::of(file)
     }
 
     /// A node with the settings in a configuration file of `holdfast serve`. Use it for the settings that have no method
-    /// here. Omit those for logs and traces, because your program installs the `tracing` subscriber.
+    /// here. Omit those for logs and traces, because your program installs the `tracing` subscriber. A file cannot
+    /// enable [`Builder::bootstrap`].
     ///
     /// # Errors
     /// The file cannot be read or is invalid.
@@ -37,11 +40,13 @@ impl Builder {
             "--config" => invalid(why.problem),
             _ => invalid(why),
         };
-        Ok(Self {
-            file: File::read(path.as_ref()).map_err(without_flag)?,
-            token: None,
-            accept_loss: false,
-        })
+        let (file, notes) = File::read(path.as_ref()).map_err(without_flag)?;
+        warn_of(&notes);
+        Ok(Self::of(file))
+    }
+
+    const fn of(file: File) -> Self {
+        Self { file, token: None, accept_loss: false, returning_access: ReturningAccess::Reject }
     }
 
     /// The members' names and `HOST:PORT` peer addresses. To bootstrap, give every node the same list, in the same order.
@@ -153,9 +158,7 @@ impl Builder {
             settings.insecure_peers = Some(true);
         }
         let checked = settings.check_with(tables).map_err(invalid)?;
-        for note in checked.notes.iter().filter(|note| note.warning) {
-            tracing::warn!("{}", note.text);
-        }
+        warn_of(&checked.notes);
         let (http, http_addr) = listen("http_addr", checked.http.to_string()).await?;
         let (peers, peer_addr) = listen("peer_addr", checked.peer.to_string()).await?;
         let config = checked.clone().listening(http_addr, peer_addr).map_err(invalid)?;
@@ -167,6 +170,12 @@ impl Builder {
             .start(peers)
             .map_err(|why| super::failure(ErrorKind::Storage, why))?;
         Node::run(running, http, records).await
+    }
+}
+
+fn warn_of(notes: &[Note]) {
+    for note in notes.iter().filter(|note| note.warning) {
+        tracing::warn!("{}", note.text);
     }
 }
 

@@ -90,7 +90,8 @@ impl Environment {
                 found.tables = found.tables.overlaid(one);
                 continue;
             }
-            let one = parse_setting(&key, text).map_err(|why| wrong(&name, why))?;
+            let mut one = parse_setting(&key, text).map_err(|why| wrong(&name, why))?;
+            found.notes.extend(one.discard_bootstrap(&name));
             found.settings = found.settings.overlaid(one);
         }
         Ok(found)
@@ -268,8 +269,8 @@ mod tests {
             assert_eq!(found.insecure_peers, Some(intended), "{value}");
         }
         assert_eq!(settings(&[("HOLDFAST_LOG_FORMAT", "JSON")]).log_format, Some(LogFormat::Json));
-        let found = settings(&[("HOLDFAST_CLUSTER_STATE", "New")]);
-        assert_eq!(found.cluster_state, Some(ClusterState::New));
+        let found = settings(&[("HOLDFAST_CLUSTER_STATE", "Existing")]);
+        assert_eq!(found.cluster_state, Some(ClusterState::Existing));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The configuration file: top-level settings and tables.
 
 use super::tables::{TABLES, Tables, key_of};
-use super::{ConfigError, KEYS, Settings, wrong};
+use super::{ConfigError, KEYS, Note, Settings, wrong};
 use crate::text::{WHOLE_NUMBER, nearest, read_text};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
@@ -24,11 +24,11 @@ pub struct File {
 }
 
 impl File {
-    /// Reads a file.
+    /// Reads a file, and returns it with the notes about it.
     ///
     /// # Errors
     /// [`ConfigError`] naming the file, the line and the key.
-    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+    pub fn read(path: &Path) -> Result<(Self, Vec<Note>), ConfigError> {
         let text = read_text(path).map_err(|why| wrong("--config", why))?;
         let mut file: Self = toml::from_str(&text).map_err(|e| {
             wrong("--config", format!("{}{}", path.display(), describe_error(&text, &e)))
@@ -40,7 +40,8 @@ impl File {
             let path = super::path::absolute("--config", path)?;
             file.resolve_paths(path.parent().unwrap_or(&path));
         }
-        Ok(file)
+        let note = file.settings.discard_bootstrap(&path.display().to_string());
+        Ok((file, Vec::from_iter(note)))
     }
 
     /// Makes relative paths relative to `base`, the directory of the file.
@@ -235,7 +236,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("holdfast.toml");
         std::fs::write(&file, text).expect("written");
-        File::read(&file)
+        File::read(&file).map(|(file, _)| file)
     }
 
     #[test]

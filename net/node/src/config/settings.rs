@@ -1,7 +1,7 @@
 //! The keys of the configuration.
 
 use super::file::File;
-use super::{ClusterState, Config, ConfigError, LogFormat, MemberEntry, Tables, duration};
+use super::{ClusterState, Config, ConfigError, LogFormat, MemberEntry, Note, Tables, duration};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -33,8 +33,9 @@ pub struct Settings {
         arg(long, env = "HOLDFAST_INITIAL_MEMBERS", value_delimiter = ',')
     )]
     pub initial_members: Option<Vec<MemberEntry>>,
-    /// `new` lets an empty node bootstrap a cluster at every start, so it is only for scripts; use `holdfast init`
-    /// otherwise. `existing` makes the node wait for a cluster [default: existing]
+    /// `new` lets an empty node bootstrap a cluster at this start. Only the flag can set it, because a file or a
+    /// variable outlives the first start; use `holdfast init` with those. `existing` makes the node wait for a cluster
+    /// [default: existing]
     #[cfg_attr(feature = "clap", arg(long, env = "HOLDFAST_CLUSTER_STATE", ignore_case = true))]
     pub cluster_state: Option<ClusterState>,
     /// File with the token that all peers share, at least 32 characters. Required unless peers use loopback or TLS.
@@ -117,12 +118,24 @@ keys!(name data_dir http_addr http_advertise peer_addr initial_members cluster_s
     log_format log);
 
 impl Settings {
-    /// Reads a file; its tables are left out.
+    /// Discards `new` from a source that outlives the first start, and returns the warning.
+    ///
+    /// Such a source would bootstrap an empty cluster whenever the volume is missing. It is not rejected, so that a node
+    /// with data still starts.
+    pub(super) fn discard_bootstrap(&mut self, source: &str) -> Option<Note> {
+        self.cluster_state.take_if(|state| *state == ClusterState::New)?;
+        Some(Note::warning(format!(
+            "{source}: ignoring the cluster state `new`; remove it. To bootstrap a new cluster, run `holdfast init` \
+             once on every initial member"
+        )))
+    }
+
+    /// Reads a file; its tables are left out, and so is the cluster state `new`.
     ///
     /// # Errors
     /// [`ConfigError`] naming the file, the line and the key.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        File::read(path).map(|file| file.settings)
+        File::read(path).map(|(file, _)| file.settings)
     }
 
     /// Checks all settings, and resolves the listeners' host names. Whether an address needs TLS is checked when the node
