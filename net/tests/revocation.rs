@@ -200,3 +200,116 @@ fn a_member_that_lagged_during_the_backup_needs_no_consent() {
     done(&holdfast(&["export", text(&image), "--local", "--data-dir", text(&data)]));
     assert!(done(&restore(&trio, 2, &[text(&image)])).contains("not newer than the image"));
 }
+
+#[test]
+fn a_new_disk_needs_consent_for_every_kind_of_access() {
+    let _testbed = Testbed::start();
+    let mut node = Secured::start();
+    node.as_owner("role set orders --grant read:keys:orders/*");
+    node.as_owner("user add shop --role orders --no-password");
+    let token = node.as_owner("token add alice");
+    let body = r#"{"name":"news","partitions":1,"visibility":"public","owner":"shop"}"#;
+    assert_eq!(node.call(&token, "POST", "/v1/topics", body), 201);
+    let image = node.back_up();
+    node.lone.wipe(0);
+
+    let data = node.lone.data(0);
+    let import = ["import", text(&image), "--name", "n1", "--data-dir", text(&data)];
+    let preview = node.restore(&image, &["--dry-run"]);
+    for rejected in [preview, holdfast(&import), node.restore(&image, &[])] {
+        assert_eq!(rejected.status.code(), Some(1));
+        let printed = stdout(&rejected) + &stderr(&rejected);
+        for line in [
+            "may return: user shop",
+            "may return: a password of alice",
+            "may return: token ",
+            "may return: grant admin:cluster of alice",
+            "may return: grant read:keys:orders/* of shop",
+            "may return: shop as the owner of topic news",
+            "may return: every user's access to topic news",
+            CONSENT,
+        ] {
+            assert!(printed.contains(line), "{line}: {printed}");
+        }
+    }
+    done(&node.restore(&image, &[CONSENT]));
+    node.start_again();
+    assert!(node.accepts(&token));
+}
+
+#[test]
+fn a_new_disk_needs_consent_for_an_open_cluster_but_not_for_a_closed_one() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let lone = Cluster::of_one(dir.path(), &[]);
+    wait_for_owner(&lone.data(0));
+    let node = Secured { lone, dir };
+    node.lone.must(&["topic", "create", "news"]);
+    let import = |name: &str| {
+        let image = node.back_up();
+        let data = node.dir.path().join(name);
+        holdfast(&["import", text(&image), "--name", "n1", "--data-dir", text(&data)])
+    };
+    done(&import("closed"));
+    node.as_owner("cluster open");
+    let rejected = stderr(&import("open"));
+    assert!(
+        rejected.contains("may return: full access without credentials from any"),
+        "{rejected}"
+    );
+}
+
+#[test]
+fn a_topic_that_was_recreated_as_private_needs_consent() {
+    let _testbed = Testbed::start();
+    let node = Secured::start();
+    let token = node.as_owner("token add alice");
+    let create = |visibility| {
+        let body = json!({ "name": "news", "partitions": 1, "visibility": visibility });
+        assert_eq!(node.call(&token, "POST", "/v1/topics", &body.to_string()), 201);
+    };
+    create("public");
+    let image = node.back_up();
+    assert_eq!(node.call(&token, "DELETE", "/v1/topics/news", ""), 200);
+    create("private");
+    let preview = node.restore(&image, &["--dry-run"]);
+    assert_eq!(preview.status.code(), Some(1));
+    assert!(stdout(&preview).contains("returns: every user's access to topic news"));
+}
+
+#[test]
+fn a_member_that_missed_a_revocation_cannot_vouch_for_the_absent_majority() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let image = dir.path().join("image");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    let first = trio.data(0);
+    wait_for_owner(&first);
+    let as_owner =
+        |words: &[&str]| done(&holdfast(&[words, &["--data-dir", text(&first)]].concat()));
+    for name in ["alice", "contractor"] {
+        as_owner(&["user", "add", name, "--admin", "--no-password"]);
+    }
+    as_owner(&["export", text(&image), "--local"]);
+    sleep(Duration::from_secs(1));
+    trio.stop(2);
+    as_owner(&["user", "remove", "contractor"]);
+    trio.stop(0);
+    trio.stop(1);
+
+    let with =
+        |node, members| restore(&trio, node, &[text(&image), "--dry-run", "--members", members]);
+    done(&with(2, "n2,n3"));
+    assert!(stdout(&with(1, "n2,n3")).contains("returns: user contractor"));
+
+    let third = trio.data(2);
+    let recovery = holdfast(&["recover", text(&third)]);
+    let alone = restore(&trio, 2, &[text(&image), "--members", "n3"]);
+    assert!(stderr(&alone).contains("(n1, n2)"), "{}", stderr(&alone));
+    done(&holdfast(&["recover", text(&third), "--set-aside"]));
+    let import = holdfast(&["import", text(&image), "--name", "n3", "--data-dir", text(&third)]);
+    for rejected in [recovery, alone, import] {
+        assert_eq!(rejected.status.code(), Some(1));
+        assert!(stderr(&rejected).contains("may return: user contractor"), "{}", stderr(&rejected));
+    }
+}

@@ -42,7 +42,7 @@ backup:
 
 # CLAIM/FILE: an image that `helm install` restores, once. Existing volumes keep their records and their old Raft state.
 restore: ""
-# Lets the restore bring back users, tokens or rights that the cluster no longer has. The restore job's log lists them.
+# Lets the restore bring back users, tokens or rights that may have been revoked. The restore job's log lists them.
 acceptReturningAccess: false
 # The pod, from 0 to 2, whose volume receives an image from another claim. One machine must be able to mount both.
 # It is required if any pod still has a volume.

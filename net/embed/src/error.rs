@@ -66,6 +66,7 @@ impl Remedy {
             Fault::RunCompatibleBuild => Some(Self::RunCompatibleBuild),
             Fault::Replace | Fault::VerifyLog | Fault::CompareLogs => Some(Self::Replace),
             Fault::SetAside
+            | Fault::AcceptReturningAccess
             | Fault::AddMember(_)
             | Fault::RemoveMember(_)
             | Fault::ReplaceMember(_)

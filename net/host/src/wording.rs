@@ -141,6 +141,12 @@ impl FrontEnd {
             Remedy::VerifyLog => replace(". To look at the log, run `holdfast log verify`"),
             Remedy::CompareLogs => replace(". To compare the logs, run `holdfast log diff`"),
             Remedy::SetAside => format!(" ({})", self.set_aside_command()),
+            Remedy::AcceptReturningAccess => match self {
+                Self::Executable => ": pass --accept-returning-access".to_owned(),
+                Self::Broker => ": call `Builder::accept_returning_access(true)`".to_owned(),
+                // An application's state has no users.
+                Self::Crate | Self::Host => String::new(),
+            },
             Remedy::AddMember(name) => format!(": {}", self.invoke(Change::Join, name)),
             Remedy::RemoveMember(name) => format!(": {}", self.invoke(Change::Leave, name)),
             Remedy::ReplaceMember(name) => format!(": {}", self.invoke(Change::Replace, name)),

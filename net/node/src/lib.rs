@@ -21,6 +21,8 @@ pub mod operator;
 #[doc(hidden)]
 pub mod reading;
 #[doc(hidden)]
+pub mod remotes;
+#[doc(hidden)]
 pub mod restore;
 #[doc(hidden)]
 pub mod seal;

@@ -72,8 +72,16 @@ fn an_import_of_a_backup_of_a_release_has_the_lineage_that_the_release_gave_it()
         let released = format!("{:032x}", record.cluster);
         for file in ["state.image", "etcdctl.snapshot"] {
             let data = path(&format!("from-{file}"));
-            let report =
-                json(&["import", &path(file), "--name", "n1", "--data-dir", &data, "--json"]);
+            let report = json(&[
+                "import",
+                &path(file),
+                "--name",
+                "n1",
+                "--data-dir",
+                &data,
+                "--json",
+                "--accept-returning-access",
+            ]);
             let id = report["cluster"].as_str().expect("an id");
             assert_eq!(id[LINEAGE], released[LINEAGE], "{file}");
         }

@@ -1,6 +1,6 @@
 //! Remotes, their credentials and their feeds, at nodes that are real processes.
 
-use crate::common::{Cluster, binary, is_stored, stderr};
+use crate::common::{Cluster, binary, holdfast, is_stored, stderr, text};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
@@ -208,4 +208,19 @@ fn a_feed_is_changed_by_attachment_and_removed_with_its_parent_or_remote() {
     assert_eq!(listed(&trio)["feeds"][0]["attachment"], third, "it has the key of an orphan");
     let path = "/v1/kv?prefix=_holdfast/remotes/feed/&level=linearizable";
     assert_eq!(trio.call(0, "GET", path, &Value::Null).1["keys"].as_array().map(Vec::len), Some(1));
+}
+
+#[test]
+fn a_restore_needs_consent_for_a_feed_that_was_detached() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = with_topics(dir.path());
+    let image = dir.path().join("image");
+    trio.must(&["remote", "attach", "far", "copy", "--parent", "orders"]);
+    trio.must(&["export", text(&image)]);
+    trio.must(&["remote", "detach", "far", "copy"]);
+    assert_eq!(listed(&trio)["feeds"], json!([]));
+    trio.stop_all();
+    let config = trio.data(2).with_extension("toml");
+    let rejected = stderr(&holdfast(&["restore", text(&image), "--config", text(&config)]));
+    assert!(rejected.contains("returns: the feed of topic orders to "), "{rejected}");
 }

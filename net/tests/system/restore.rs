@@ -25,7 +25,15 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 fn import(image: &Path, data: &Path) -> Output {
-    holdfast(&["import", text(image), "--name", "n1", "--data-dir", text(data)])
+    holdfast(&[
+        "import",
+        text(image),
+        "--name",
+        "n1",
+        "--data-dir",
+        text(data),
+        "--accept-returning-access",
+    ])
 }
 
 /// Checks a restored node, whose key `k` is `old` since the revision `kept`. Clients have seen the `lost` revisions.

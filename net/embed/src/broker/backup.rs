@@ -7,8 +7,8 @@ use holdfast_env::{self as env, Runtime};
 use holdfast_host::clock;
 use holdfast_host::internal::FrontEnd;
 use holdfast_node::restore::recover::{Consent, recover};
-use holdfast_node::restore::{self, RestoreError, offline};
-use holdfast_service::{Consistency, Service};
+use holdfast_node::restore::{self, RestoreError, ReturningAccess, offline};
+use holdfast_service::{Consistency, ExportScope, Service};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ impl Node {
         let name =
             name.ok_or_else(|| Error::new(ErrorKind::Invalid, "give a file name in UTF-8"))?;
         let export = |it: Service, cx, _| async move {
-            it.export(&cx, Consistency::Linearizable, true, STALL_TIMEOUT).await
+            it.export(&cx, Consistency::Linearizable, ExportScope::WHOLE, STALL_TIMEOUT).await
         };
         let mut parts = Box::pin(self.command(Some("export"), export).await?.value);
         blocking(move || {
@@ -66,16 +66,28 @@ impl Builder {
 
     /// Makes this node the only member of a new cluster with the state of a [backup](Node::backup). Stop the old cluster
     /// and call [`Builder::set_aside`] on every node first. Then restore one of them, and let the others join it.
+    ///
+    /// A backup that may bring back revoked access needs [`Builder::accept_returning_access`].
     pub async fn restore(&self, backup: impl AsRef<Path>) -> Result<(), Error> {
         let ((name, dir), path) = (self.home()?, backup.as_ref().to_owned());
         let unreadable = |path: &Path, why| {
             RestoreError::Environment(format!("cannot read {}: {why}", path.display()).into())
         };
+        let access = self.returning_access;
         blocking(move || {
             let file = File::open(&path).map_err(|why| unreadable(&path, why))?;
-            restore::import(&mut BufReader::new(file), &dir, &name).map(drop)
+            let mut image = BufReader::new(file);
+            restore::import_named(&mut image, "the backup", &dir, &name, access).map(drop)
         })
         .await
+    }
+
+    /// Lets [`Builder::restore`] bring back users, tokens, passwords or rights that may have been revoked since the
+    /// backup. Without it, the error lists them. **Repeat those revocations before clients can connect.**
+    pub fn accept_returning_access(mut self, accept: bool) -> Self {
+        self.returning_access =
+            if accept { ReturningAccess::Accept } else { ReturningAccess::Reject };
+        self
     }
 
     /// Lets [`Builder::last_entry`] and [`Builder::recover`] use a member that is fenced, has corrupt entries, was

@@ -1,16 +1,21 @@
 //! Compares an image with the state that it replaces.
 //!
-//! Invariant: access that the replaced state no longer grants returns only with the operator's consent.
+//! Invariant: a restore continues without the operator's consent only if the replaced states show that no access returns.
+//!
+//! A quorum has every committed revocation. Each node of a restore makes this comparison, so one of them sees the
+//! revocation, unless the voters that take no part in the restore are a quorum by themselves.
 
 use super::import::{Occupant, take_rest};
 use super::inventory::{Inventory, Item};
 use super::{RestoreError, of_image, offline, open_owned, unusable};
-use holdfast_consensus::traits::SnapshotSource;
+use holdfast_consensus::fault::{Problem, Remedy};
+use holdfast_consensus::{MemberId, Membership};
 use holdfast_env as env;
-use holdfast_fsm::backup::{BackupError, Contents};
+use holdfast_fsm::backup::Contents;
 use holdfast_host::restore::files::last_member_set_aside;
 use holdfast_log::RealDisk;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::Path;
@@ -26,7 +31,7 @@ pub enum ReturningAccess {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Replaced {
-    /// The directory has none, not even one that was set aside.
+    /// The directory has none, not even one that was set aside. Any access in the image may have been revoked since.
     Missing,
     /// The image has all its entries, so it knows of no later change.
     NotNewer,
@@ -37,96 +42,155 @@ pub enum Replaced {
     Compared,
 }
 
+/// Why a readable state may have missed a revocation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "reason", rename_all = "snake_case")]
+pub enum Doubt {
+    /// The member may have lost entries that it had acknowledged.
+    Fenced,
+    /// These voters are a quorum, and take no part in the restore.
+    AbsentQuorum { voters: Vec<String> },
+}
+
 /// What a restore changes.
 #[derive(Clone, Debug, Serialize)]
 pub struct Comparison {
     pub replaced: Replaced,
-    /// Only the image has these.
+    pub doubt: Option<Doubt>,
+    /// What only the image has, and then any access that may have been revoked without this node's knowledge.
     pub returns: Vec<Item>,
+    /// The part of `returns` that the replaced state is known to lack.
+    #[serde(skip)]
+    certain: BTreeSet<Item>,
     /// Only the replaced state has these.
     pub vanishes: Vec<Item>,
 }
 
-/// Verifies an image, and compares it with the state in `dir`. This changes nothing, and the node may be running.
+/// Verifies an image, and compares it with the state in `dir`. `others` are the other nodes of the restore. This changes
+/// nothing, and the node may be running.
 pub fn compare(
     image: &mut dyn Read,
     image_name: &str,
     dir: &Path,
+    others: &[String],
 ) -> Result<(Contents, Comparison), RestoreError> {
     let mut verifier = Inventory::verifier();
     let image = take_rest(&mut verifier, image).and_then(|()| Inventory::of(verifier));
     let image = image.map_err(|error| of_image(image_name, error))?;
     let comparison = match env::open_disk(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Comparison::empty(Replaced::Missing)
+            Comparison::empty(Replaced::Missing).with_revocable(&image)
         }
-        _ => Comparison::of(&image, &open_owned(dir)?)?,
+        _ => Comparison::of(&image, &open_owned(dir)?, others)?,
     };
     Ok((image.contents, comparison))
 }
 
 impl Comparison {
     const fn empty(replaced: Replaced) -> Self {
-        Self { replaced, returns: Vec::new(), vanishes: Vec::new() }
+        Self {
+            replaced,
+            doubt: None,
+            returns: Vec::new(),
+            certain: BTreeSet::new(),
+            vanishes: Vec::new(),
+        }
     }
 
     /// Compares with the member in a directory, or else with the one that was last set aside there.
-    pub(super) fn of(image: &Inventory, disk: &RealDisk) -> Result<Self, RestoreError> {
+    pub(super) fn of(
+        image: &Inventory,
+        disk: &RealDisk,
+        others: &[String],
+    ) -> Result<Self, RestoreError> {
         let failed = |error: io::Error| unusable(disk.root(), &error);
         let old = if Occupant::of_own_directory(disk)? == Occupant::Member {
             disk.clone()
         } else if let Some(folder) = last_member_set_aside(disk).map_err(failed)? {
             env::open_disk(&disk.root().join(folder)).map_err(failed)?
         } else {
-            return Ok(Self::empty(Replaced::Missing));
+            return Ok(Self::empty(Replaced::Missing).with_revocable(image));
         };
-        Ok(match read(&old) {
-            Ok(old) if includes(&image.contents, &old.contents) => Self::empty(Replaced::NotNewer),
-            Ok(old) => Self {
-                replaced: Replaced::Compared,
-                returns: only_in(image, &old),
-                vanishes: only_in(&old, image),
-            },
-            Err(why) => {
-                // Every cluster starts with local access, so that alone does not stop the restore of a corrupt state.
-                let is_granted = |item: &&Item| item.is_access() && **item != Item::LocalAnonymous;
-                let returns = image.items.iter().filter(is_granted).cloned().collect();
-                Self { returns, ..Self::empty(Replaced::Unreadable { why: why.to_string() }) }
-            }
+        Ok(Self::with_member(image, &old, others).unwrap_or_else(|why| {
+            Self::empty(Replaced::Unreadable { why: why.to_string() }).with_revocable(image)
+        }))
+    }
+
+    /// Compares with the last state of a member, even of a fenced one.
+    fn with_member(
+        image: &Inventory,
+        disk: &RealDisk,
+        others: &[String],
+    ) -> Result<Self, RestoreError> {
+        // This takes no lock. The verifier detects a state that a running node has changed meanwhile.
+        let mut state = offline::read(disk, 0, true, true)??;
+        if state.lost.is_some() || state.last.index < state.committed {
+            return Err(RestoreError::Rejected(
+                "some of its entries are corrupt or missing".into(),
+            ));
+        }
+        let old = Inventory::read(&mut state.image)?;
+        let (comparison, membership) = if includes(&image.contents, &old.contents) {
+            (Self::empty(Replaced::NotNewer), &image.contents.metadata.membership)
+        } else {
+            (Self::of_difference(image, &old), &state.membership)
+        };
+        let takes_part = |name: &String| *name == state.identity.name || others.contains(name);
+        let doubt = match state.fenced {
+            Some(_) => Some(Doubt::Fenced),
+            None => absent_quorum(membership, takes_part),
+        };
+        Ok(match doubt {
+            Some(_) => Self { doubt, ..comparison.with_revocable(image) },
+            None => comparison,
         })
+    }
+
+    fn of_difference(image: &Inventory, old: &Inventory) -> Self {
+        let certain = BTreeSet::from_iter(image.items.difference(&old.items).cloned());
+        // A topic that vanishes stands for its settings too.
+        let is_listed = |item: &&Item| item.parent().is_none_or(|it| image.items.contains(&it));
+        Self {
+            returns: certain.iter().cloned().collect(),
+            certain,
+            vanishes: old.items.difference(&image.items).filter(is_listed).cloned().collect(),
+            ..Self::empty(Replaced::Compared)
+        }
+    }
+
+    /// Adds all other access of the image, because nothing shows that it was not revoked.
+    fn with_revocable(mut self, image: &Inventory) -> Self {
+        let uncertain = image.revocable().filter(|item| !self.certain.contains(item));
+        self.returns.extend(uncertain.cloned());
+        self
     }
 
     pub fn returns_access(&self) -> bool {
         self.returns.iter().any(Item::is_access)
     }
 
-    /// Fails if access would return without consent.
+    /// Fails if access may return without consent.
     pub(super) fn permit(self, access: ReturningAccess) -> Result<Self, RestoreError> {
         if access == ReturningAccess::Accept || !self.returns_access() {
             return Ok(self);
         }
-        Err(RestoreError::Rejected(
-            format!(
-                "the image brings back access that may have been revoked since the backup.\n{self}\nTo continue, pass \
-                 --accept-returning-access, and revoke that access again before clients can connect"
-            )
-            .into(),
-        ))
+        let why = format!(
+            "the image brings back access that may have been revoked since the backup.\n{self}\nAfter the restore, \
+             repeat every revocation before clients can connect. To continue, give your consent"
+        );
+        Err(RestoreError::Rejected(Problem::new(why, Remedy::AcceptReturningAccess)))
     }
 }
 
-/// Reads the last state of a member, even of a fenced one.
-fn read(disk: &RealDisk) -> Result<Inventory, RestoreError> {
-    // This takes no lock. The verifier detects a state that a running node has changed meanwhile.
-    let mut state = offline::read(disk, 0, true, true)??;
-    if state.lost.is_some() || state.last.index < state.committed {
-        return Err(RestoreError::Rejected("some of its entries are corrupt or missing".into()));
-    }
-    let mut verifier = Inventory::verifier();
-    while let Some(chunk) = state.image.next_chunk().map_err(BackupError::from)? {
-        verifier.take(&chunk)?;
-    }
-    Ok(Inventory::of(verifier)?)
+/// During a membership change, either set of voters may have continued alone.
+fn absent_quorum(membership: &Membership, takes_part: impl Fn(&String) -> bool) -> Option<Doubt> {
+    let absent_majority = |set: &Vec<MemberId>| {
+        let names = set.iter().map(|member| membership.name_of(*member));
+        let mut voters = Vec::from_iter(names.filter(|name| !takes_part(name)));
+        voters.sort();
+        (2 * voters.len() > set.len()).then_some(Doubt::AbsentQuorum { voters })
+    };
+    [&membership.voters, &membership.outgoing].into_iter().find_map(absent_majority)
 }
 
 /// True if the image is a later state of the same history, as it is for a member that lagged during the backup.
@@ -136,19 +200,28 @@ fn includes(image: &Contents, old: &Contents) -> bool {
     image.cluster == old.cluster && image.epoch == old.epoch && image.last.index >= old.last.index
 }
 
-/// The items that only `one` has. A topic stands for its settings too.
-fn only_in(one: &Inventory, other: &Inventory) -> Vec<Item> {
-    let is_listed = |item: &&Item| item.parent().is_none_or(|topic| other.items.contains(&topic));
-    one.items.difference(&other.items).filter(is_listed).cloned().collect()
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fenced => write!(f, "This member is fenced, so it may have lost a revocation."),
+            Self::AbsentQuorum { voters } => write!(
+                f,
+                "The voters that take no part in this restore ({}) may have committed a revocation that this node has missed.",
+                voters.join(", ").escape_debug()
+            ),
+        }
+    }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(doubt) = self.doubt.as_ref().filter(|_| self.returns_access()) {
+            writeln!(f, "{doubt}")?;
+        }
         match &self.replaced {
-            Replaced::Missing => write!(
-                f,
-                "The directory has no earlier state. Access that was revoked since the backup returns."
-            ),
+            Replaced::Missing => {
+                write!(f, "The directory has no earlier state to compare with the image.")
+            }
             Replaced::NotNewer => write!(f, "The state of this node is not newer than the image."),
             Replaced::Unreadable { why } => {
                 write!(f, "The state of this node cannot be compared with the image: {why}.")
@@ -158,8 +231,8 @@ impl fmt::Display for Comparison {
             }
             Replaced::Compared => write!(f, "Compared with the state of this node:"),
         }?;
-        let verb = if self.replaced == Replaced::Compared { "returns" } else { "may return" };
         for item in &self.returns {
+            let verb = if self.certain.contains(item) { "returns" } else { "may return" };
             write!(f, "\n  {verb}: {item}")?;
         }
         for item in &self.vanishes {

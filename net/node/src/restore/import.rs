@@ -30,8 +30,7 @@ use std::path::Path;
 const READ_BYTES: usize = 64 << 10;
 
 /// Restores an image into `dir` as a new cluster, whose only member is `name`. Partition records stay in place.
-/// A directory that holds a member is [`RestoreError::Rejected`]. So is an image that brings back access which a state
-/// that was set aside there no longer grants.
+/// A directory that holds a member is [`RestoreError::Rejected`]. So is an image that may bring back revoked access.
 pub fn import(image: &mut dyn Read, dir: &Path, name: &str) -> Result<Contents, RestoreError> {
     import_named(image, "the backup", dir, name, ReturningAccess::Reject)
         .map(|(contents, _)| contents)
@@ -84,9 +83,12 @@ pub(super) fn import_into(
     let new = History { cluster: Some(fresh), epoch };
     claim(disk, origin)?;
     let contents = restore_if_it_fits(image, disk, name, new, origin).map_err(|error| {
+        // The remedy continues the message, so the cause comes last.
         error.map(|why| match discard(disk).and_then(|()| release(disk)) {
-            Ok(()) => format!("{why}; nothing was imported"),
-            Err(e) => format!("{why}; cleaning up failed too ({e}); run the import again"),
+            Ok(()) => format!("nothing was imported: {why}"),
+            Err(e) => {
+                format!("cleaning up failed ({e}), so run the import again. It had stopped: {why}")
+            }
         })
     })?;
     if let Origin::Restore(expected, _) = origin {
@@ -127,7 +129,7 @@ fn restore_if_it_fits(
                 "import into another directory with --data-dir",
             ));
         }
-        Comparison::of(&inventory, disk)?.permit(access)?;
+        Comparison::of(&inventory, disk, &[])?.permit(access)?;
     }
     let contents = inventory.contents;
     if matches!(origin, Origin::Restore(_, verified) if *verified != contents) {

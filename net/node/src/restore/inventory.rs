@@ -5,13 +5,17 @@ use crate::auth::grants::Grant;
 use crate::auth::records::{self, Role, STATE_KEY, State, Token, User};
 use crate::auth::records::{role_key, token_key, user_key};
 use crate::auth::token;
+use crate::remotes::{FEEDS, REMOTES};
 use bytes::Bytes;
+use holdfast_consensus::traits::SnapshotSource;
+use holdfast_fsm::Image;
 use holdfast_fsm::backup::{BackupError, Contents, Row, Verifier};
 use holdfast_fsm::records::{KvValue, Record, TableId, Topic, TopicDetails};
 use holdfast_fsm::topics::Visibility;
 use holdfast_host::clock;
-use serde::Serialize;
+use holdfast_partitions::stamp::Stamp;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -30,7 +34,7 @@ pub struct Named {
 pub enum Item {
     /// Callers on other hosts need no credentials.
     RemoteAnonymous,
-    /// Callers on a member's machine need no credentials.
+    /// Callers on a member's machine need no credentials, if that node sets `insecure_loopback`.
     LocalAnonymous,
     User {
         user: Named,
@@ -55,6 +59,11 @@ pub enum Item {
     PublicTopic {
         topic: Named,
     },
+    /// Brokers send the topic's records to the cluster at this URL.
+    Feed {
+        topic: Named,
+        url: String,
+    },
     Topic {
         topic: Named,
     },
@@ -69,9 +78,9 @@ impl Item {
     /// The topic whose setting this is, if it is one.
     pub(super) fn parent(&self) -> Option<Self> {
         match self {
-            Self::TopicOwner { topic, .. } | Self::PublicTopic { topic } => {
-                Some(Self::Topic { topic: topic.clone() })
-            }
+            Self::TopicOwner { topic, .. }
+            | Self::PublicTopic { topic }
+            | Self::Feed { topic, .. } => Some(Self::Topic { topic: topic.clone() }),
             _ => None,
         }
     }
@@ -89,7 +98,7 @@ impl fmt::Display for Item {
         match self {
             Self::RemoteAnonymous => write!(f, "full access without credentials from any host"),
             Self::LocalAnonymous => {
-                write!(f, "full access without credentials on a member's machine")
+                write!(f, "full access without credentials on a machine with insecure_loopback")
             }
             Self::User { user } => write!(f, "user {user}"),
             Self::Password { user, .. } => write!(f, "a password of {user}"),
@@ -97,6 +106,9 @@ impl fmt::Display for Item {
             Self::Token { user, id } => write!(f, "token {} of {user}", id.escape_debug()),
             Self::TopicOwner { topic, user } => write!(f, "{user} as the owner of topic {topic}"),
             Self::PublicTopic { topic } => write!(f, "every user's access to topic {topic}"),
+            Self::Feed { topic, url } => {
+                write!(f, "the feed of topic {topic} to {}", url.escape_debug())
+            }
             Self::Topic { topic } => write!(f, "topic {topic}"),
         }
     }
@@ -112,7 +124,11 @@ impl Inventory {
     /// A verifier that keeps the rows for [`Self::of`].
     pub(super) fn verifier() -> Verifier {
         Verifier::keeping(|table, key| match table {
-            TableId::Kv => key.starts_with(records::PREFIX.as_bytes()) || TopicDetails::is_key(key),
+            TableId::Kv => {
+                let prefixes = [records::PREFIX, REMOTES, FEEDS];
+                prefixes.iter().any(|it| key.starts_with(it.as_bytes()))
+                    || TopicDetails::is_key(key)
+            }
             _ => table == TableId::Topics,
         })
     }
@@ -126,6 +142,45 @@ impl Inventory {
         tables.add_access(&mut items);
         tables.add_topics(&mut items);
         Ok(Self { contents, items })
+    }
+
+    /// Reads the whole image of a stored state.
+    pub(super) fn read(image: &mut Image) -> Result<Self, BackupError> {
+        let mut verifier = Self::verifier();
+        while let Some(chunk) = image.next_chunk()? {
+            verifier.take(&chunk)?;
+        }
+        Self::of(verifier)
+    }
+
+    /// The access that a later state may have revoked.
+    ///
+    /// Local access is left out. Only a node's own setting grants it, as it does in every new cluster.
+    pub(super) fn revocable(&self) -> impl Iterator<Item = &Item> {
+        self.items.iter().filter(|item| item.is_access() && **item != Item::LocalAnonymous)
+    }
+}
+
+/// The fields of a remote's record that say where records go.
+#[derive(Deserialize)]
+struct Remote {
+    id: String,
+    url: String,
+}
+
+/// The fields of a feed's record that say which records go to which remote.
+#[derive(Deserialize)]
+struct Feed {
+    remote: String,
+    remote_id: String,
+    parent: String,
+    parent_incarnation: u64,
+    paused: bool,
+}
+
+impl Feed {
+    fn sends(&self, topic: &Stamp) -> bool {
+        !self.paused && self.parent == topic.name && self.parent_incarnation == topic.incarnation
     }
 }
 
@@ -191,17 +246,28 @@ impl Tables {
     }
 
     fn add_topics(&self, items: &mut BTreeSet<Item>) {
+        let users = self.records::<User>(&user_key(""));
+        let remotes = self.records::<Remote>(REMOTES);
+        let feeds = self.records::<Feed>(FEEDS);
         for Topic { stamp, .. } in &self.topics {
             // The stamp's cluster id is no part of the identity, because a restore changes it.
             let id = format!("{}.{}", stamp.incarnation, stamp.epoch);
             let topic = Named { name: stamp.name.clone(), id };
             let details = TopicDetails::among(&self.keys, stamp);
-            if let Some(owner) = details.owner {
+            if let Some(owner) = details.owner
+                && users.get(&*owner.name).is_some_and(|user| user.id == owner.id)
+            {
                 let user = Named { name: owner.name, id: owner.id };
                 items.insert(Item::TopicOwner { topic: topic.clone(), user });
             }
-            if details.visibility == Visibility::Public {
+            if details.visibility == Visibility::Public && !users.is_empty() {
                 items.insert(Item::PublicTopic { topic: topic.clone() });
+            }
+            for feed in feeds.values().filter(|feed| feed.sends(stamp)) {
+                let remote = remotes.get(&*feed.remote).filter(|it| it.id == feed.remote_id);
+                items.extend(
+                    remote.map(|it| Item::Feed { topic: topic.clone(), url: it.url.clone() }),
+                );
             }
             items.insert(Item::Topic { topic });
         }

@@ -1,6 +1,7 @@
 //! The steps of a [recovery](sequence) for the metadata and the streams.
 
 use super::import::take_rest;
+use super::inventory::Inventory;
 use super::offline::{self, State};
 use super::space::{Redundant, lacks_space, needed_to_run, remove_files, size_of_files};
 use super::{History, RestoreError, of_image, open_owned, random, restore_on};
@@ -238,6 +239,17 @@ fn confirm(
     }
 }
 
+/// Continues a request for consent with the access whose revocation this member may have missed.
+fn access_at_risk(state: &mut State) -> String {
+    const RISK: &str = "Access returns if this member has missed its revocation.";
+    let inventory = match Inventory::read(&mut state.image) {
+        Ok(inventory) => inventory,
+        Err(why) => return format!("\n{RISK} It cannot be listed: {why}"),
+    };
+    let lines = Vec::from_iter(inventory.revocable().map(|item| format!("\n  may return: {item}")));
+    if lines.is_empty() { String::new() } else { format!("\n{RISK}{}", lines.concat()) }
+}
+
 /// Writes the image of the old member's last state, and returns the record of the recovery.
 fn save_state(
     disk: &RealDisk,
@@ -256,8 +268,10 @@ fn save_state(
         },
     });
     let others = other_groups(dir, streams_record.as_ref())?.map(|it| format!(". {it}"));
-    confirm(consent, &state, streams_record.as_ref())
-        .map_err(|error| error.map(|why| why + &others.unwrap_or_default()))?;
+    if let Err(error) = confirm(consent, &state, streams_record.as_ref()) {
+        let access = access_at_risk(&mut state);
+        return Err(error.map(|why| why + &others.unwrap_or_default() + &access));
+    }
     let record = RecoveryRecord {
         at_ms: clock::wall_millis(),
         name: state.identity.name.clone(),

@@ -16,6 +16,7 @@ use holdfast_fsm::records::KvValue;
 use holdfast_fsm::view::LIST_MAX;
 use holdfast_fsm::{At, View};
 use holdfast_node::error::{Error, Kind};
+use holdfast_node::remotes::{FEEDS, REMOTES};
 use holdfast_node::seal::Sealed;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -24,8 +25,6 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 const HEAD: &str = "_holdfast/remotes/head";
-const REMOTES: &str = "_holdfast/remotes/remote/";
-const FEEDS: &str = "_holdfast/remotes/feed/";
 
 /// Another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
