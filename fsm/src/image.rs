@@ -5,17 +5,18 @@
 use crate::backup::Footprint;
 use crate::digest::record_hash;
 use crate::header::{HEADER_KEY, Header};
-use crate::reader::{Flow, Reader, Tally};
+use crate::reader::{Flow, Reader, Tally, decode};
 use crate::records::details::read;
 use crate::records::streams::group_key;
 use crate::records::{self, KvValue, Record, TableId};
+use crate::rows::after_prefix;
 use crate::snapshot::{RecordFrame, footer_frame, header_frame, split_chunk};
 use crate::storage::pace::Pace;
 use crate::store::Store;
 use bytes::Bytes;
-use holdfast_consensus::LogId;
 use holdfast_consensus::fault::StoreFault;
 use holdfast_consensus::traits::{SNAPSHOT_CHUNK_MAX, SnapshotSource};
+use holdfast_consensus::{ClusterId, LogId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -105,6 +106,26 @@ impl Image {
     /// The store cannot be read.
     pub fn stream_group(&self) -> Result<Option<u64>, StoreFault> {
         Ok(read(self.reader.get(&group_key())?).map(|(group, _)| group))
+    }
+
+    /// The cluster whose state this is.
+    #[must_use]
+    pub const fn cluster(&self) -> ClusterId {
+        self.header.cluster
+    }
+
+    /// The stored keys that start with a reserved prefix, with their values.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn keys_under(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, StoreFault> {
+        let start = records::key(TableId::Kv, prefix);
+        let mut found = Vec::new();
+        self.reader.scan_range((&start, &after_prefix(&start)), |key, row| {
+            found.push((Bytes::copy_from_slice(&key[1..]), decode::<KvValue>(row)?.value));
+            Ok(Flow::Continue)
+        })?;
+        Ok(found)
     }
 
     /// Leaves a key out of the image and returns its value. The store does not change.

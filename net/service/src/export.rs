@@ -14,7 +14,8 @@ use holdfast_host::clock;
 use holdfast_node::auth::grants::{Access, Subject};
 use holdfast_node::auth::records::{STATE_KEY, State};
 use holdfast_node::auth::token::random_hex;
-use holdfast_node::error::Error;
+use holdfast_node::error::{Error, Kind};
+use holdfast_node::group::registered::{CustomGroups, running_custom_groups};
 use holdfast_node::store::despite_dispute;
 use std::io;
 use std::sync::Arc;
@@ -24,14 +25,26 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 /// While a client takes no chunk, its images are checked this often for whether they must be spooled.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
+/// What an export must have besides the metadata. It fails if it cannot include one of them.
+#[derive(Copy, Clone, Debug)]
+pub struct ExportScope {
+    pub streams: bool,
+    /// The Raft groups of an embedding program.
+    pub groups: bool,
+}
+
+impl ExportScope {
+    /// Every group of the cluster.
+    pub const WHOLE: Self = Self { streams: true, groups: true };
+}
+
 impl Service {
-    /// Returns the chunks of an image, which includes the streams if `with_streams` is set. The export ends if the client
-    /// takes no chunk for `stall_timeout`.
+    /// Returns the chunks of an image. The export ends if the client takes no chunk for `stall_timeout`.
     pub async fn export(
         &self,
         cx: &Context,
         consistency: Consistency,
-        with_streams: bool,
+        scope: ExportScope,
         stall_timeout: Duration,
     ) -> Result<Read<impl Stream<Item = io::Result<Bytes>> + use<>>, Error> {
         let caller = cx.client(Need::LocalRead)?;
@@ -45,8 +58,12 @@ impl Service {
             Consistency::Local => (despite_dispute::open_view(node, false)?, Age::local(node)),
             _ => view(node, consistency, cx.timeout_ms()).await?,
         };
+        let running = running_custom_groups(node);
         let pinned = env::blocking(move || {
             let mut image = view.image()?;
+            if scope.groups {
+                reject_custom_groups(&image, &running)?;
+            }
             if !is_administrator {
                 replace_secret(&mut image).map_err(|e| Error::internal(e.to_string()))?;
             }
@@ -56,7 +73,7 @@ impl Service {
         let (applied, image, group) =
             pinned.await.map_err(|e| Error::internal(e.to_string()))??;
         let mut images = Vec::new();
-        if let Some(group) = group.filter(|_| with_streams) {
+        if let Some(group) = group.filter(|_| scope.streams) {
             let pinned = streams::image(node, group, consistency, deadline.left_ms()).await;
             images.extend(pinned.map_err(|why| why.with("group", group))?);
         }
@@ -65,8 +82,8 @@ impl Service {
         cx.recheck(node).await?;
         let (parts, taken) = mpsc::channel(1);
         env::spawn(feed(images, permit, parts, stall_timeout));
-        // An image that may be stale or lacks the streams does not count as a backup.
-        let is_whole = with_streams || group.is_none();
+        // An image that may be stale or lacks the streams does not count as a backup. A program backs up its own groups.
+        let is_whole = scope.streams || group.is_none();
         let is_backup = is_whole && matches!(consistency, Consistency::Linearizable);
         let records = is_backup.then(|| Arc::clone(&self.node));
         let parts = unfold(Some((taken, records)), |state| async {
@@ -82,6 +99,13 @@ impl Service {
             }
         });
         Ok(Read { value: parts, applied: applied.0, age })
+    }
+}
+
+fn reject_custom_groups(image: &Image, running: &[u64]) -> Result<(), Error> {
+    match CustomGroups::of(image, running).map_err(|e| Error::internal(e.to_string()))? {
+        Some(groups) => Err(Error::new(Kind::Conflict, "refused", groups.to_string())),
+        None => Ok(()),
     }
 }
 

@@ -57,10 +57,13 @@ mod write;
 pub use compatibility::{Obstacle, require_subset};
 pub use contact::RENEWAL_CONTACT_TIMEOUT;
 pub use context::{Context, Credentials};
+pub use export::ExportScope;
 pub use freshness::{BARRIER_TIMEOUT, Need};
 pub(crate) use idempotency::settled;
 pub(crate) use read::page_size;
 pub use read::{Age, Consistency, ListingPermit, Read};
+#[cfg(feature = "schemas")]
+pub use schema::Validator;
 pub use schema::schema_worker;
 pub use write::UNAUTHORIZED;
 

@@ -1,6 +1,6 @@
 //! Several groups on the same nodes: three real nodes in one process, with real disks and sockets.
 
-use crate::common::{PATIENCE, Process, eventually, http_with, kill};
+use crate::common::{PATIENCE, Process, done, eventually, holdfast, http_with, kill, stderr, text};
 use example::{Tally, add, open, open_all, start, stop};
 use holdfast_consensus::job::Call;
 use holdfast_consensus::message::Outcome;
@@ -225,4 +225,36 @@ fn acknowledged_writes_of_two_groups_survive_kill_9() {
         assert!(begun.1.parse::<u64>().expect("a number") > two, "{begun:?} after {two}");
         (one, two) = (first, second);
     }
+}
+
+#[test]
+fn an_export_fails_unless_it_may_leave_out_the_programs_group() {
+    let root = tempfile::tempdir().expect("a directory");
+    let image = root.path().join("image");
+    let export = |more: &[&str]| holdfast(&[&["export", text(&image)], more].concat());
+    let needs_the_option = |source: &[&str]| {
+        let rejected = export(source);
+        assert_eq!(rejected.status.code(), Some(1), "{}", stderr(&rejected));
+        assert!(stderr(&rejected).contains("(group 7)"), "{}", stderr(&rejected));
+        assert!(!image.exists());
+        done(&export(&[source, &["--without-groups"]].concat()));
+        std::fs::remove_file(&image).expect("it was written");
+    };
+    run(async {
+        let nodes = start(root.path()).await.expect("three nodes");
+        let tallies = open_all(&nodes, 7).await.expect("the group");
+        assert_eq!(add(&tallies[0], 40).await.expect("n1 adds"), 40);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let endpoint = listener.local_addr().expect("it is bound").to_string();
+        let (end, ended) = tokio::sync::oneshot::channel();
+        let server = tokio::spawn(Server::of(listener, &nodes[0].node, 8).run(ended));
+        let secret = root.path().join("secret");
+        std::fs::write(&secret, nodes[0].node.auth().access_file().secret()).expect("written");
+        let source = ["--endpoint", &endpoint, "--token-file", text(&secret)];
+        tokio::task::block_in_place(|| needs_the_option(&source));
+        drop(end);
+        server.await.expect("it ends");
+        stop(nodes).await.expect("they stop");
+    });
+    needs_the_option(&["--data-dir", text(&root.path().join("n1"))]);
 }

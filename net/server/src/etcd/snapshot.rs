@@ -7,13 +7,14 @@ use crate::connection::STALL_TIMEOUT;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use holdfast_node::restore::etcd_file::{Encoder, HASH_BYTES};
-use holdfast_service::{Consistency, Need};
+use holdfast_service::{Consistency, ExportScope, Need};
 
 pub(super) async fn snapshot(mut call: Call) -> Result<Response> {
     let (mut cx, ()) = call.accept(Need::Read).await?;
     let service = &call.api.service;
     let record = service.audit_request(&mut cx, "save a snapshot".to_owned());
-    let exported = service.export(&cx, Consistency::Linearizable, true, STALL_TIMEOUT).await;
+    let exported =
+        service.export(&cx, Consistency::Linearizable, ExportScope::WHOLE, STALL_TIMEOUT).await;
     record.finish(String::new(), exported.as_ref().map_or_else(|why| why.code, |_| "done").into());
     let image = exported?;
     let mut header = call.api.header(service.history(&cx)?.revision.min(image.applied));

@@ -18,7 +18,7 @@ use holdfast_service::mvcc::{self, Op, Txn};
 use holdfast_service::pipeline::{Completions, Pipeline};
 use holdfast_service::preconditions::{Preconditions, Tags};
 use holdfast_service::streams::StreamRef;
-use holdfast_service::{Consistency, Context, Credentials, Need, Service};
+use holdfast_service::{Consistency, Context, Credentials, ExportScope, Need, Service};
 use holdfast_sim_node::testbed::{Testbed, disk};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
@@ -174,7 +174,7 @@ fn the_service_checks_rights_to_streams_brokers_and_the_cluster() {
             code(service.abort_move(cx, ("t", 0), None).await),
             code(service.brokers(cx, local).await),
             code(service.forget_broker(cx, "n1".into()).await),
-            code(service.export(cx, local, false, super::TIMEOUT).await),
+            code(service.export(cx, local, ExportScope::WHOLE, super::TIMEOUT).await),
             code(service.stream(cx, "s".into(), local).await),
             code(service.delete_stream(cx, stream()).await),
             code(service.acknowledge(cx, stream(), "c".into(), 0, false, None).await),
@@ -194,7 +194,7 @@ fn an_administrative_operation_cannot_avoid_the_audit_log() {
         assert_eq!(code(service.set_role(&cx, "role", &[], None).await), "internal");
         assert_eq!(code(service.resume(&cx, &Relay(None), "n1").await), "internal");
         assert_eq!(
-            code(service.export(&cx, Consistency::Local, false, super::TIMEOUT).await),
+            code(service.export(&cx, Consistency::Local, ExportScope::WHOLE, super::TIMEOUT).await),
             "internal"
         );
         let record = service.audit_request(&mut cx, "set a role".to_owned());

@@ -9,7 +9,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use holdfast_service::Service;
+use holdfast_service::{ExportScope, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -20,6 +20,8 @@ pub(super) struct ExportQuery {
     level: Option<Level>,
     /// `false` leaves the streams out, for example if their group is unavailable. Such an image is not a whole backup.
     streams: Option<bool>,
+    /// `false` leaves out the Raft groups of a program that embeds the node. No image can hold them, so the export otherwise fails.
+    groups: Option<bool>,
     timeout_ms: Option<u64>,
 }
 
@@ -28,9 +30,10 @@ pub(super) async fn export(
     Authenticated(cx): Authenticated,
     query: Result<Query<ExportQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Query(ExportQuery { level, streams, timeout_ms }) = query?;
+    let Query(ExportQuery { level, streams, groups, timeout_ms }) = query?;
     let (cx, consistency) = (cx.with_timeout(timeout_ms), super::consistency(level, None));
-    let image = service.export(&cx, consistency, streams.unwrap_or(true), STALL_TIMEOUT).await?;
+    let scope = ExportScope { streams: streams.unwrap_or(true), groups: groups.unwrap_or(true) };
+    let image = service.export(&cx, consistency, scope, STALL_TIMEOUT).await?;
     let kind = [(CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, read_headers(image.applied, image.age), Body::from_stream(image.value)))
 }

@@ -13,7 +13,7 @@ use holdfast_fsm::backup::{BackupError, Contents, Row, Rows, Verifier};
 use holdfast_fsm::header::Header;
 use holdfast_fsm::records::{KvValue, Record};
 use holdfast_node::error::Error;
-use holdfast_service::{Consistency, Context, Need, Read, Service};
+use holdfast_service::{Consistency, Context, ExportScope, Need, Read, Service};
 use serde_json::Value;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -65,8 +65,9 @@ impl Call for Export {
     }
 
     async fn send(self, service: &Service, cx: Context) -> Result<Value, Error> {
+        let scope = ExportScope { streams: self.with_streams, ..ExportScope::WHOLE };
         let Read { value, applied, age } =
-            service.export(&cx, self.level, self.with_streams, self.stall_timeout).await?;
+            service.export(&cx, self.level, scope, self.stall_timeout).await?;
         let mut chunks = std::pin::pin!(value);
         while let Some(chunk) = chunks.next().await {
             // A stalled client or a replaced store ends an export. The client learns of that, and has no backup.
