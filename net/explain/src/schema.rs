@@ -1,5 +1,6 @@
 //! A non-generic interface to `jsonschema`. Internal to Holdfast, without a stable interface.
 
+mod boundaries;
 mod metered;
 
 pub use metered::{DeadlineExceeded, limit_time};
@@ -12,19 +13,40 @@ use serde_json::Value;
 /// Largest matching cache of one pattern, in bytes.
 const PATTERN_CACHE: usize = 256 << 10;
 
+/// Whether patterns may have look-around and backreferences. [`limit_time`] cannot interrupt their matching.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Backtracking {
+    /// Such a pattern makes the schema unusable.
+    Forbidden,
+    /// A match has no result after a million steps.
+    Limited,
+    /// The caller can kill the process.
+    Unlimited,
+}
+
+impl Backtracking {
+    fn steps(self) -> Option<usize> {
+        match self {
+            Self::Forbidden => None,
+            Self::Limited => Some(1_000_000),
+            Self::Unlimited => Some(usize::MAX),
+        }
+    }
+}
+
 /// A compiled JSON Schema.
 pub struct Schema(Validator<Metered>);
 
 impl Schema {
-    /// Compiles a schema whose patterns take at most `pattern_size` bytes each. Look-around and backreferences need
-    /// `may_backtrack`. [`limit_time`] cannot interrupt such a match.
+    /// Compiles a schema whose patterns take at most `pattern_size` bytes each. The engine is chosen only here, for the
+    /// node and for brokers: the linear one, unless a pattern needs to backtrack.
     ///
     /// # Errors
     /// Why the schema cannot be used, and where.
     pub fn compile(
         schema: &Value,
         pattern_size: usize,
-        may_backtrack: bool,
+        backtracking: Backtracking,
     ) -> Result<Self, String> {
         let patterns =
             PatternOptions::regex().size_limit(pattern_size).dfa_size_limit(PATTERN_CACHE);
@@ -32,15 +54,18 @@ impl Schema {
         let options =
             || jsonschema::options_for::<Metered>().offline().should_validate_formats(false);
         let mut built = options().with_pattern_options(patterns).build(schema);
-        if may_backtrack && built.is_err() {
+        if let Some(steps) = backtracking.steps()
+            && built.is_err()
+        {
             let patterns = PatternOptions::fancy_regex()
-                .backtrack_limit(usize::MAX)
+                .backtrack_limit(steps)
                 .size_limit(pattern_size)
                 .dfa_size_limit(PATTERN_CACHE);
-            built = options().with_pattern_options(patterns).build(schema);
+            built =
+                options().with_pattern_options(patterns).build(&boundaries::spelled_out(schema));
         }
         built.map(Self).map_err(|e| {
-            let why = bad_pattern(&e, pattern_size, may_backtrack)
+            let why = bad_pattern(&e, pattern_size, backtracking)
                 .unwrap_or_else(|| e.masked().to_string());
             format!("{why} (at {:?})", e.instance_path().as_str())
         })
@@ -65,7 +90,8 @@ impl Schema {
             return Err(DeadlineExceeded);
         }
         // The value is left out: it may be large, and the caller knows it.
-        Ok(Some((error.instance_path().to_string(), error.masked().to_string())))
+        let why = boundaries::as_written(&error.masked().to_string());
+        Ok(Some((error.instance_path().to_string(), why)))
     }
 }
 
@@ -73,18 +99,17 @@ impl Schema {
 fn bad_pattern(
     error: &ValidationError<'_>,
     pattern_size: usize,
-    may_backtrack: bool,
+    backtracking: Backtracking,
 ) -> Option<String> {
     if !matches!(error.kind(), ValidationErrorKind::Format { format } if format == "regex") {
         return None;
     }
     let options = jsonschema::options_for::<Metered>().offline().should_validate_formats(true);
     let syntax = options.build(&serde_json::json!({ "format": "regex" })).ok()?;
-    let pattern: &Value = error.instance();
-    let other = if may_backtrack {
-        "an unsupported construct"
-    } else {
-        "look-around or a backreference, which need a schema worker"
+    let pattern = &Value::from(boundaries::as_written(error.instance().as_str()?));
+    let other = match backtracking {
+        Backtracking::Limited | Backtracking::Unlimited => "an unsupported construct",
+        Backtracking::Forbidden => "look-around or a backreference, which need a schema worker",
     };
     Some(match syntax.is_valid(Metered::over(pattern)) {
         true => format!(

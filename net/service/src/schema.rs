@@ -10,12 +10,16 @@ mod job;
 #[cfg(feature = "schemas")]
 mod numbers;
 #[cfg(feature = "schemas")]
+mod validator;
+#[cfg(feature = "schemas")]
 mod worker;
 
 #[cfg(feature = "schemas")]
 pub(crate) use job::check;
 #[cfg(feature = "schemas")]
 use job::{Job, spawn_thread};
+#[cfg(feature = "schemas")]
+pub use validator::Validator;
 #[cfg(feature = "schemas")]
 pub use worker::schema_worker;
 

@@ -38,7 +38,7 @@ pub use builder::Builder;
 pub use holdfast_node::broker::{Batch, Records, State};
 #[cfg(feature = "schemas")]
 #[doc(inline)]
-pub use holdfast_service::schema_worker;
+pub use holdfast_service::{Validator, schema_worker};
 pub use metadata::{Link, Metadata, Schemas, Topic, TopicId, TopicSettings};
 pub use node::Node;
 pub use partition::{Event, Events, Partition};

@@ -71,7 +71,7 @@ fn split_literal(pattern: &str) -> Option<(char, &str)> {
 #[cfg(all(test, feature = "schemas"))]
 mod tests {
     use super::*;
-    use holdfast_explain::schema::Schema;
+    use holdfast_explain::schema::{Backtracking, Schema};
     use serde_json::json;
 
     /// Every concatenation of up to `count` parts.
@@ -90,7 +90,9 @@ mod tests {
         let mut verdicts = [0; 2];
         for text in words(&parts, 3).into_iter().chain(["^a.*$".to_owned(), "^a(?#c)*".to_owned()])
         {
-            let Ok(validator) = Schema::compile(&json!({ "pattern": text }), 1 << 16, false) else {
+            let Ok(validator) =
+                Schema::compile(&json!({ "pattern": text }), 1 << 16, Backtracking::Forbidden)
+            else {
                 continue;
             };
             for name in &names {

@@ -1,7 +1,7 @@
 //! Compiles a schema and validates a document. The caller enforces the limits on time and memory.
 
 use super::{Job, Misfit, Outcome, Unchecked, numbers};
-use holdfast_explain::schema::Schema;
+use holdfast_explain::schema::{Backtracking, Schema};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ pub(super) enum Stage {
 pub(super) fn evaluate(
     job: &Job,
     pattern_size: usize,
-    may_backtrack: bool,
+    backtracking: Backtracking,
     reached: impl Fn(Stage),
 ) -> Outcome {
     let parse =
@@ -31,7 +31,7 @@ pub(super) fn evaluate(
     if patterns(&schema).len() > PATTERNS_MAX {
         return Err(Unchecked::Schema(format!("it has more than {PATTERNS_MAX} patterns")));
     }
-    let validator = Schema::compile(&schema, pattern_size, may_backtrack)
+    let validator = Schema::compile(&schema, pattern_size, backtracking)
         .map_err(|why| Unchecked::Schema(shortened(why)))?;
     let Some(text) = &job.document else { return Ok(None) };
     reached(Stage::Validating);

@@ -3,7 +3,7 @@
 use super::evaluate::{Stage, evaluate};
 use super::{Outcome, Unchecked, worker};
 use bytes::Bytes;
-use holdfast_explain::schema::{DeadlineExceeded, limit_time};
+use holdfast_explain::schema::{Backtracking, DeadlineExceeded, limit_time};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,9 @@ fn in_process(job: &Job, within: Duration) -> Outcome {
             limit_time(within);
         }
     };
-    let run = AssertUnwindSafe(|| evaluate(job, IN_PROCESS_PATTERN_SIZE, false, reached));
+    let run = AssertUnwindSafe(|| {
+        evaluate(job, IN_PROCESS_PATTERN_SIZE, Backtracking::Forbidden, reached)
+    });
     catch_unwind(run).unwrap_or_else(|panic| {
         Err(match panic.is::<DeadlineExceeded>() {
             true => Unchecked::TooLong,

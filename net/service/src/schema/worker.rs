@@ -7,6 +7,7 @@
 use super::evaluate::{Stage, evaluate};
 use super::{Job, Misfit, Outcome, Unchecked, spawn_thread};
 use bytes::{Buf, Bytes};
+use holdfast_explain::schema::Backtracking;
 use rustix::time::{ClockId, clock_gettime};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use tokio::process::Command;
 /// The only argument of a worker.
 const ARGUMENT: &str = "--schema-worker";
 /// Largest compiled pattern, in bytes.
-const PATTERN_SIZE: usize = 16 << 20;
+pub(super) const PATTERN_SIZE: usize = 16 << 20;
 /// CPU time for validating a document, after the schema is compiled.
 const VALIDATE_CPU: Duration = Duration::from_secs(1);
 /// When the node kills a worker. The limits count CPU time, so that a busy machine does not change the outcome.
@@ -126,7 +127,7 @@ fn supervise(job: Job) -> io::Result<Outcome> {
     spawn_thread(move || {
         // Sending fails only while the process exits.
         let reached = |stage| drop(report.send(Progress::Reached(stage)));
-        let outcome = evaluate(&job, PATTERN_SIZE, true, reached);
+        let outcome = evaluate(&job, PATTERN_SIZE, Backtracking::Unlimited, reached);
         drop(report.send(Progress::Done(outcome)));
     })?;
     let (mut stage, mut cpu_limit) = (None, Duration::from_secs(budget.compile_seconds));

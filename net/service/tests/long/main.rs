@@ -1,7 +1,7 @@
 //! Checks the compatibility of generated schemas against the real validator.
 #![forbid(unsafe_code)]
 
-use holdfast_explain::schema::Schema;
+use holdfast_explain::schema::{Backtracking, Schema};
 use holdfast_service::require_subset;
 use serde_json::{Value, json};
 use std::cell::LazyCell;
@@ -203,8 +203,10 @@ fn a_document_stays_valid_under_every_schema_that_is_accepted_as_wider() {
     for seed in 0..SEEDS {
         let random = &mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let (old, new) = random.change();
-        let compile =
-            |schema| Schema::compile(schema, 1 << 16, false).map(|compiled| (schema, compiled));
+        let compile = |schema| {
+            Schema::compile(schema, 1 << 16, Backtracking::Forbidden)
+                .map(|compiled| (schema, compiled))
+        };
         let (Ok(old), Ok(new), true) = (compile(&old), compile(&new), old != new) else { continue };
         let documents = LazyCell::new(|| Vec::from_iter((0..60).map(|_| random.document(2))));
         for (narrow, wide) in [(&old, &new), (&new, &old)] {
