@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -28,6 +28,8 @@ const CONNECTIONS: usize = 8;
 const CATCH_UP: Duration = Duration::from_secs(60);
 /// Losses that are shown one by one.
 const SHOWN: usize = 20;
+/// Longest line of a ledger, in bytes. A value of `bench` has at most 64 KiB.
+const LINE_MAX: u64 = 1 << 20;
 
 /// One line of the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,8 +115,13 @@ fn read(path: &Path) -> Result<Recorded, Failure> {
     let mut text = Vec::new();
     for number in 1.. {
         text.clear();
-        if file.read_until(b'\n', &mut text).map_err(|e| failed(path, &e))? == 0 {
+        let mut line = file.by_ref().take(LINE_MAX);
+        if line.read_until(b'\n', &mut text).map_err(|e| failed(path, &e))? == 0 {
             break;
+        }
+        if line.limit() == 0 {
+            let why = "is longer than 1 MiB, so the file is not a ledger; check the path";
+            return Err(Failure::usage(format!("{} line {number} {why}", path.display())));
         }
         match serde_json::from_slice(&text) {
             Ok(line) => recorded.note(line),

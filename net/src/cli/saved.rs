@@ -20,9 +20,11 @@ use holdfast_server::http::hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
+/// The file is smaller than this, in bytes. That is enough for tens of thousands of logins.
+const FILE_MAX: u64 = 16 << 20;
 const LAST_LOGIN: &str = "last login";
 const CLUSTER_OF: &str = "cluster of ";
 const TLS_FILES_OF: [&str; 3] = ["ca of ", "cert of ", "key of "];
@@ -52,13 +54,15 @@ impl Saved {
             let path = path.display();
             Failure::environment(format!("cannot use {path}: {why}; delete it and log in again"))
         };
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
+        let mut bytes = Vec::new();
+        match fs::File::open(&path).and_then(|file| file.take(FILE_MAX).read_to_end(&mut bytes)) {
+            Ok(length) if length as u64 == FILE_MAX => return Err(unusable(&"it is too large")),
+            Ok(_) => {}
             Err(e) if matches!(e.kind(), NotFound | NotADirectory | PermissionDenied) => {
                 return Ok(Self::default());
             }
             Err(e) => return Err(unusable(&e)),
-        };
+        }
         let text = decode(&bytes).map_err(|_| unusable(&"it is not UTF-8 text"))?;
         // The parser's message could quote a token.
         let entries: BTreeMap<String, String> = serde_json::from_str(&text)

@@ -63,14 +63,11 @@ pub(in super::super) struct ReadArgs {
     follow: bool,
 }
 
-/// The non-empty lines of a text, with any line endings.
-fn lines(text: &str) -> Vec<Vec<u8>> {
-    text.split(['\r', '\n']).filter(|line| !line.is_empty()).map(Vec::from).collect()
-}
-
 pub(super) async fn append(args: AppendArgs) -> Result<(), Failure> {
     let events = match (&args.lines, &args.file) {
-        (Some(path), _) => lines(&input::text(path, APPENDED_BYTES_MAX)?),
+        (Some(path), _) => {
+            input::lines(path, APPENDED_BYTES_MAX)?.into_iter().map(String::into_bytes).collect()
+        }
         (None, Some(path)) => vec![input::bytes(path, EVENT_MAX)?],
         (None, None) => args.events.into_iter().map(OsString::into_vec).collect(),
     };
@@ -148,17 +145,5 @@ fn print_event(event: &Value, history: &Value, json: bool) {
         print_line(&format!("{}  {}", event["version"], shown(&value, false)));
     } else {
         print_bytes(&value);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_are_the_same_however_they_were_saved() {
-        for text in ["a b\nc", "a b\r\nc\r\n", "a b\r\rc\n\n"] {
-            assert_eq!(lines(text), [&b"a b"[..], b"c"]);
-        }
     }
 }
