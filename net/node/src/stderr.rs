@@ -4,6 +4,7 @@
 //! log's disk, often the node's data disk, can fill up. The line is then dropped and counted,
 //! whereas the standard library's macros would panic.
 
+use crate::text::for_terminal;
 use holdfast_env::process;
 use holdfast_host::metrics::LOST_LOG_LINES as LOST;
 use serde_json::json;
@@ -42,8 +43,10 @@ pub fn note(what: impl fmt::Display) {
 }
 
 fn write_line(to: &mut impl Write, line: impl fmt::Display) {
+    // A message may quote any input, such as a path or a key of the configuration.
+    let line = for_terminal(&format!("{line}\n"));
     // With one write, the lines of processes that share standard error do not interleave.
-    if to.write_all(format!("{line}\n").as_bytes()).is_err() {
+    if to.write_all(line.as_bytes()).is_err() {
         LOST.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! Reads text files and suggests corrections for typos.
+//! Reads text files, suggests corrections for typos, and escapes text for a terminal.
 
 use holdfast_env::text::decode;
 use std::path::Path;
@@ -49,6 +49,29 @@ pub fn tidy(text: &str) -> (&str, bool) {
     let text = text.trim_matches(trim);
     let inner = ['"', '\''].iter().find_map(|q| text.strip_circumfix(*q, *q));
     (inner.unwrap_or(text).trim_matches(trim), inner.is_some())
+}
+
+/// True for a control character, and for one that changes the direction of the text around it.
+#[must_use]
+pub fn controls_terminal(c: char) -> bool {
+    let is_directional =
+        matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    c.is_control() || is_directional
+}
+
+/// Escapes what would [control a terminal](controls_terminal), except newlines and tabs. It uses the escapes of JSON, so
+/// that JSON keeps its meaning.
+#[must_use]
+pub fn for_terminal(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if controls_terminal(c) && !matches!(c, '\n' | '\t') {
+            escaped += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

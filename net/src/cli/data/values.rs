@@ -6,6 +6,7 @@ use crate::cli::context::context;
 use bytes::Bytes;
 use holdfast_env::process;
 use holdfast_fsm::{Rule, rules};
+use holdfast_node::text::controls_terminal;
 use serde_json::json;
 use std::ffi::OsString;
 use std::fs::File;
@@ -75,13 +76,12 @@ pub(in super::super) fn print_value(value: &[u8]) {
 /// Escapes control characters, bidirectional overrides and invalid UTF-8, so that the text is safe
 /// for a terminal. With `lines`, newlines and tabs are kept.
 pub(in super::super) fn shown(bytes: &[u8], lines: bool) -> String {
-    let turns = |c: char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
                 '\n' | '\t' if lines => text.push(c),
-                c if c.is_control() || turns(c) => text.extend(c.escape_default()),
+                c if controls_terminal(c) => text.extend(c.escape_default()),
                 c => text.push(c),
             }
         }
