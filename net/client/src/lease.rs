@@ -31,8 +31,21 @@ pub(crate) enum Step {
 
 impl Lease {
     /// The lease granted by a successful request that was sent at `sent`.
-    pub(crate) fn new(ttl: Duration, sent: Duration) -> Self {
+    #[must_use]
+    pub fn new(ttl: Duration, sent: Duration) -> Self {
         Self { ttl, confirmed: sent, next_attempt: sent + ttl / 3 }
+    }
+
+    /// How long the cluster keeps the lock after a request.
+    #[must_use]
+    pub fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    /// When the newest confirmed request was sent.
+    #[must_use]
+    pub fn confirmed(&self) -> Duration {
+        self.confirmed
     }
 
     /// True if enough time is left to start work without renewing first.
@@ -41,12 +54,14 @@ impl Lease {
     }
 
     /// True while the holder may use the lock.
-    pub(crate) fn is_valid(&self, now: Duration) -> bool {
+    #[must_use]
+    pub fn is_valid(&self, now: Duration) -> bool {
         now < self.deadline()
     }
 
-    /// The last fifth of the TTL is reserved for stopping the work.
-    fn deadline(&self) -> Duration {
+    /// When the holder must stop. The last fifth of the TTL is reserved for stopping the work.
+    #[must_use]
+    pub fn deadline(&self) -> Duration {
         self.confirmed + self.ttl * 4 / 5
     }
 

@@ -241,12 +241,16 @@ pub(super) enum KvCommand {
     /// Run `holdfast cluster etcd` and stop the writers first. Leases and users are not copied.
     /// New revisions continue above those of etcd, which needs an administrator.
     /// The import is not atomic; after an interruption, repeat it. etcdctl holds its whole response in
-    /// memory, so copy a large store one prefix at a time.
+    /// memory, so copy a large store one prefix at a time, with --prefix.
+    ///
+    /// Exits with 1 if the cluster then differs from the dump: a key has another value, or the dump lacks
+    /// it. Only --overwrite replaces a value, and only `--other-keys delete` deletes a key. Keys that have
+    /// a lease in the cluster and are not in the dump are ignored.
     ///
     /// A key is skipped, with exit status 1, if it is under `_holdfast/`, is longer than 4 KiB, or exceeds
     /// 1.5 MiB with its value. Without --overwrite, the key counts twice towards that size.
     ///
-    /// JSON fields: `imported`, `existing`, `leased` and `rejected`.
+    /// JSON fields: `imported`, `existing`, `different`, `leased`, `rejected`, `other` and `deleted`.
     #[command(verbatim_doc_comment)]
     ImportEtcd(ImportArgs),
     /// Print changes as they happen, until interrupted

@@ -1,17 +1,20 @@
 //! `holdfast lock`: runs a command while holding an exclusive lock.
 //!
-//! The protocol is that of the Rust client. As long as this process runs, it stops the command
-//! before another client can acquire the lock. For all other cases, the protected resource must
-//! check the fencing token.
+//! The protocol is that of the Rust client. A [keeper] process stops the command before another client can acquire the
+//! lock. That needs a running machine and a sound clock, so the protected resource must still check the fencing token.
 
 mod child;
+mod keeper;
 mod transport;
 mod tree;
+
+pub(super) use keeper::run_as_keeper;
 
 use super::ask::{Ask, ask_quietly, refused};
 use super::data::shown;
 use super::{ClientArgs, Failure, note};
-use child::Child;
+use futures_util::FutureExt;
+use holdfast_client::LockLost;
 use holdfast_client::locking::{Attempt, Contender, POLL_EVERY, TTL_MIN, Tenure, Transport};
 use holdfast_env::sleep;
 use holdfast_host::clock;
@@ -19,8 +22,12 @@ use holdfast_node::client::escape;
 use holdfast_node::config::duration;
 use holdfast_node::stderr::say;
 use hyper::StatusCode;
+use keeper::{Keeper, Report};
 use serde_json::{Value, json};
 use std::ffi::OsString;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use transport::Http;
 
@@ -140,32 +147,69 @@ impl Lock<'_> {
         Ok(())
     }
 
-    /// Runs the command and renews the lock. Stops the command if the lock is lost.
+    /// Runs the command, and then releases the lock.
     async fn run(&self, tenure: &Tenure) -> Result<i32, Failure> {
-        let result = match Child::start(&self.args.command, tenure.fence) {
-            Err(failure) => Err(failure),
-            Ok(mut child) => tokio::select! {
-                biased;
-                status = child.end() => Ok(status),
-                why = self.contender.keep(tenure) => {
-                    // Nothing is printed first: a full pipe must not delay the stop.
-                    let grace = tenure.lease().grace(self.contender.transport.now());
-                    let running = child.stop(grace).await;
-                    let lost = format!("lock {} was lost: {why}", self.name);
-                    if let Some(pid) = running.first() {
-                        let pid = pid.as_raw_nonzero();
-                        let why = format!("{lost}; process {pid} cannot be killed and still runs");
-                        return Err(Failure::environment(why));
-                    }
-                    Err(Failure::environment(format!("{lost}; the command was stopped")))
-                }
-            },
+        let lease = *tenure.lease();
+        let result = match Keeper::start(&self.args.command, tenure.fence, lease) {
+            Ok(keeper) => self.hold(keeper, tenure).await,
+            Err(e) => Err(Failure::environment(format!("cannot start the command's keeper: {e}"))),
         };
         if let Err(why) = self.contender.release(tenure).await {
             let (name, ttl) = (&self.name, self.args.ttl.as_secs());
             say(format_args!("cannot release lock {name}: {why}; it expires after {ttl} s"));
         }
         result
+    }
+
+    /// Renews the lock until the command has ended. Stops the command if the lock is lost.
+    async fn hold(&self, mut keeper: Keeper, tenure: &Tenure) -> Result<i32, Failure> {
+        let lost = self.renew(&mut keeper, tenure).await;
+        // Nothing is printed before the processes have stopped, because a full pipe would delay that.
+        keeper.dismiss();
+        keeper.exited().await;
+        let stopped = |why: String| Failure::environment(format!("{why}; the command was stopped"));
+        let result = match keeper.report() {
+            Some(Report::Exited(status)) if !keeper.is_interrupted() => return Ok(status),
+            // A signal from the terminal may end the command before the keeper hears of it.
+            Some(Report::Exited(status)) => Ok(status),
+            Some(Report::NotStarted { status, message }) => {
+                return Err(Failure { status, message, answer: None });
+            }
+            Some(Report::Stopped) => {
+                let why = lost.unwrap_or(LockLost::NotRenewed { last_error: None });
+                Err(format!("lock {} was lost: {why}", self.name))
+            }
+            None => Err("the command's keeper has ended unexpectedly".to_owned()),
+        };
+        let grace = tenure.lease().grace(self.contender.transport.now());
+        if let Some(pid) = keeper.stop_orphans(grace).await.first() {
+            let why = result.err().unwrap_or_else(|| "the command was interrupted".to_owned());
+            let pid = pid.as_raw_nonzero();
+            let why = format!("{why}; process {pid} cannot be killed and still runs");
+            return Err(Failure::environment(why));
+        }
+        result.map_err(stopped)
+    }
+
+    /// Renews the lock and tells the keeper, until the keeper has exited or the lock is lost.
+    async fn renew(&self, keeper: &mut Keeper, tenure: &Tenure) -> Option<LockLost> {
+        let mut renewing = pin!(self.contender.keep(tenure));
+        loop {
+            let confirmed = tenure.lease().confirmed();
+            let renewed = poll_fn(|context| match renewing.poll_unpin(context) {
+                Poll::Ready(why) => Poll::Ready(Err(why)),
+                Poll::Pending if tenure.lease().confirmed() > confirmed => Poll::Ready(Ok(())),
+                Poll::Pending => Poll::Pending,
+            });
+            tokio::select! {
+                biased;
+                renewed = renewed => match renewed {
+                    Ok(()) => keeper.extend(*tenure.lease()),
+                    Err(why) => return Some(why),
+                },
+                () = keeper.exited() => return None,
+            }
+        }
     }
 }
 

@@ -61,6 +61,7 @@ use holdfast_env::{self as env, process};
 use holdfast_host::internal::FrontEnd;
 use holdfast_node::config::duration;
 use holdfast_node::stderr::{note, say, speak_json, speaks_json};
+use holdfast_node::text::{controls_terminal, for_terminal};
 use std::ffi::OsString;
 use std::fmt;
 use std::io::Write;
@@ -101,7 +102,8 @@ enum Command {
     ///
     /// Run it once on every initial member, as the node's user and before the node starts. It marks the
     /// directory, and the node removes the mark when it has bootstrapped. A node that later loses its
-    /// directory therefore waits, instead of creating a second cluster.
+    /// directory therefore waits, instead of creating a second cluster. The mark expires after an hour,
+    /// so start the node within that time.
     ///
     /// Exits with 1 if the directory is in use or has belonged to a cluster.
     #[command(verbatim_doc_comment)]
@@ -179,8 +181,10 @@ enum Command {
     /// if the key is deleted. The command and its descendants then receive SIGTERM, and SIGKILL by 95% of
     /// the TTL. The exit status is 3.
     ///
-    /// The command can outlive the lock if `holdfast lock` gets SIGKILL, if the machine is paused, or if
-    /// its clock runs much slower than the leader's. The protected resource must therefore check the
+    /// The command's parent is a second process, `lock-keeper`. It stops the command in the same way if
+    /// `holdfast lock` is killed, or is suspended until the lock is lost, as by Ctrl-Z. The command can
+    /// still outlive the lock if both processes are killed or suspended at once, if the machine is paused,
+    /// or if its clock runs much slower than the leader's. The protected resource must therefore check the
     /// fencing token in HOLDFAST_FENCE, which increases with each holder.
     ///
     /// SIGTERM, SIGHUP, SIGINT and SIGQUIT are forwarded to the command and its descendants; SIGUSR1,
@@ -486,6 +490,9 @@ fn report_usage_error(error: &clap::Error, args: &[String]) -> u8 {
     }
     if speaks_json() {
         say(why);
+    } else if args.iter().any(|arg| arg.contains(controls_terminal)) {
+        // clap would print such an argument as it is, among its own colour codes.
+        note(text.trim_end());
     } else if print_from_clap(error).is_err() {
         // Standard error is closed. The exit status still reports the error.
     }
@@ -494,7 +501,7 @@ fn report_usage_error(error: &clap::Error, args: &[String]) -> u8 {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    if let Some(code) = crate::schema_worker() {
+    if let Some(code) = crate::schema_worker().or_else(lock::run_as_keeper) {
         return code;
     }
     let status = execute(std::env::args_os().collect()).now_or_never();
@@ -513,7 +520,7 @@ async fn parse_and_run(raw: Vec<OsString>) -> u8 {
     speak_json(args.first().is_some_and(|verb| verb == "serve") && config::logs_json(&args));
     let cli = match syntax::parse(&raw) {
         Ok(cli) => cli,
-        Err(e) if e.use_stderr() => return report_usage_error(&e, &args),
+        Err(e) if e.use_stderr() => return report_usage_error(&syntax::escaped(e), &args),
         Err(e) => {
             // `--help` and `--version` are not failures.
             if let Err(broken) = print_from_clap(&e) {
@@ -625,11 +632,15 @@ fn print_bytes(bytes: &[u8]) {
     print_parts(&[bytes, b"\n"]);
 }
 
-/// Prints these bytes, and adds no newline.
+/// Prints these bytes, and adds no newline. A terminal gets no character that would control it.
 fn print_parts(parts: &[&[u8]]) {
     context().has_printed.store(true, Ordering::Relaxed);
     let mut out = process::stdout();
-    let printed = parts.iter().try_for_each(|part| out.write_all(part));
+    let printed = if process::is_terminal(&std::io::stdout()) {
+        out.write_all(for_terminal(&String::from_utf8_lossy(&parts.concat())).as_bytes())
+    } else {
+        parts.iter().try_for_each(|part| out.write_all(part))
+    };
     // Flush now, so that an error on buffered bytes is reported too.
     if let Err(e) = printed.and_then(|()| out.flush()) {
         exit_on_output_error(&e);

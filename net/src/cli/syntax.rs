@@ -1,9 +1,10 @@
 //! Conventions that apply to the whole command tree: grouped help, synonyms, and connection flags before the
 //! subcommand.
 
+use super::data::shown;
 use super::{Cli, ClientArgs};
 use clap::builder::{Resettable, StyledStr};
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Command, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
@@ -124,6 +125,21 @@ pub(super) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
         hint.map(|hint| root.error(error.kind(), hint)).unwrap_or(error)
     })?;
     Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut root))
+}
+
+/// Escapes the argument that an error quotes.
+pub(super) fn escaped(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
+    {
+        let Some(ContextValue::String(typed)) = error.get(kind) else { continue };
+        let escaped = shown(typed.as_bytes(), false);
+        if escaped != *typed {
+            error.insert(kind, ContextValue::String(escaped));
+            // A tip would quote it again.
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    error
 }
 
 /// Moves the flags of [`ClientArgs`] that precede the last subcommand to just after it.

@@ -1,9 +1,10 @@
 //! `holdfast lock` keeps its lock while nodes hang, and no process of the job outlives the lock.
 
 use crate::common::proxy::{Proxy, Writes, hung};
-use crate::common::{Dev, Process, binary, eventually, http, kill};
+use crate::common::{Dev, Process, binary, done, eventually, feed, http, kill, stderr};
 use rustix::fs::{Mode, OFlags};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -23,13 +24,13 @@ fn a_lock_is_renewed_while_other_endpoints_hang() {
     dev.stop();
 }
 
-/// Runs `script` under the lock `job`, in `dir`.
+/// Runs `script` under the lock `job`, in `dir` and in a new process group.
 fn hold(dev: &Dev, dir: &Path, ttl: &str, at_terminal: bool, script: &str) -> Process {
     let mut command = binary();
     command.args(dev.args(0, &["lock", "job", "--ttl", ttl])).args(["--", "sh", "-c", script]);
     let terminal = || rustix::fs::open("/dev/ptmx", OFlags::RDWR | OFlags::NOCTTY, Mode::empty());
     let stdin = if at_terminal { terminal().expect("a terminal").into() } else { Stdio::null() };
-    Process::of(command.current_dir(dir).stdin(stdin).spawn().expect("it runs"))
+    Process::of(command.current_dir(dir).process_group(0).stdin(stdin).spawn().expect("it runs"))
 }
 
 /// The `/proc` directory of the process that writes its id into this file.
@@ -90,5 +91,68 @@ fn an_interrupted_job_holds_the_lock_until_its_workers_have_exited() {
     let daemon = "touch run; (while [ -e run ]; do sleep 0.05; done) & echo $! >daemon";
     assert_eq!(hold(&dev, work.path(), "60s", false, daemon).ended(), Some(0));
     assert!(process_in(&work.path().join("daemon")).exists() && !is_locked(&dev));
+    dev.stop();
+}
+
+/// Whom a scheduler or an operator signals.
+#[derive(Copy, Clone, Debug)]
+enum Target {
+    Holder,
+    HoldersGroup,
+    Keeper,
+}
+
+#[test]
+fn no_worker_runs_beside_the_next_holder_after_a_kill_or_a_suspension() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = Dev::start(&dir.path().join("dev"), 1, &[]);
+    let worker = |file| format!("sh -c 'trap \"\" TERM; echo $$ >{file}; exec sleep 60'");
+    let script =
+        format!("echo $PPID >keeper; (setsid {} &); {}; true", worker("orphan"), worker("child"));
+    let no_worker_exists = "! test -e /proc/$(cat child) && ! test -e /proc/$(cat orphan)";
+    for (target, signal, status) in [
+        (Target::Holder, Signal::KILL, None),
+        (Target::HoldersGroup, Signal::KILL, None),
+        (Target::HoldersGroup, Signal::STOP, Some(3)),
+        (Target::Keeper, Signal::KILL, Some(3)),
+    ] {
+        for at_terminal in [true, false] {
+            let case = format!("{signal:?} to {target:?}; terminal: {at_terminal}");
+            let work = tempfile::tempdir().expect("a directory");
+            let mut holder = hold(&dev, work.path(), "4s", at_terminal, &script);
+            let group = Pid::from_child(&holder.child);
+            let [keeper, ..] =
+                ["keeper", "child", "orphan"].map(|file| process_in(&work.path().join(file)));
+            let keeper = keeper.file_name().and_then(|id| id.to_str()?.parse().ok());
+            match target {
+                Target::Holder => kill(holder.pid(), signal),
+                Target::HoldersGroup => kill_process_group(group, signal).expect("it exists"),
+                Target::Keeper => kill(keeper.expect("a process id"), signal),
+            }
+            let mut next = hold(&dev, work.path(), "60s", false, no_worker_exists);
+            assert_eq!(next.ended(), Some(0), "{case}");
+            if signal == Signal::STOP {
+                kill(holder.pid(), Signal::CONT);
+            }
+            assert_eq!(holder.ended(), status, "{case}");
+        }
+    }
+    dev.stop();
+}
+
+#[test]
+fn the_command_gets_standard_input_and_a_shells_exit_status() {
+    let (_dir, dev) = Dev::temporary(1, &[]);
+    let lock = || {
+        let mut command = binary();
+        command.args(dev.args(0, &["lock", "job"])).arg("--");
+        command
+    };
+    assert_eq!(done(&feed(lock().arg("cat"), b"typed")), "typed");
+    for (program, status) in [("no-such-program", 127), ("/", 126)] {
+        let output = feed(lock().arg(program), b"");
+        assert_eq!(output.status.code(), Some(status));
+        assert!(stderr(&output).contains("cannot run") && !is_locked(&dev), "{}", stderr(&output));
+    }
     dev.stop();
 }

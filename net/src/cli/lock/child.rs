@@ -1,14 +1,13 @@
-//! The command that runs while a lock is held, with all the processes that it starts.
+//! A child process, with all the processes that it starts. The holder's child is the keeper, and the keeper's child is
+//! the command.
 
-use super::super::Failure;
 use super::tree::{Process, descendants};
 use futures_util::future::select_all;
 use holdfast_env::{clock, process, sleep, timeout};
 use holdfast_node::stderr::say;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
-use std::ffi::OsString;
-use std::io::{self, ErrorKind};
+use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
@@ -23,11 +22,25 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// How long SIGKILL is repeated before the remaining processes are reported.
 const KILL_FOR: Duration = Duration::from_secs(5);
 
+/// The process group of a child.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(super) enum Group {
+    Own,
+    Inherited,
+}
+
+impl Group {
+    /// Only the foreground group may read from a terminal.
+    pub(super) fn for_input(input: &impl IsTerminal) -> Self {
+        if process::is_terminal(input) { Self::Inherited } else { Self::Own }
+    }
+}
+
 pub(super) struct Child {
     pid: Pid,
     /// Its exit status as a shell reports it, once it has been reaped.
     status: Option<i32>,
-    /// Its own process group. At a terminal it stays in ours, which may read from the terminal.
+    /// Its own process group, if it has one.
     group: Option<Pid>,
     /// Processes that this one inherited through `exec`. They do not belong to the command.
     inherited: Vec<Pid>,
@@ -39,39 +52,25 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts a command, with the fencing token in its environment.
-    pub(super) fn start(command: &[OsString], fence: u64) -> Result<Self, Failure> {
-        let (program, arguments) =
-            command.split_first().ok_or_else(|| Failure::usage("no command was given"))?;
+    /// Starts a command. `inherited` is the result of [`track_descendants`].
+    pub(super) fn start(
+        mut command: Command,
+        group: Group,
+        inherited: Vec<Process>,
+    ) -> io::Result<Self> {
         // Handlers come first: a signal must not end this process and leave the command running.
         let signals = STOPPING.into_iter().chain(OTHERS).chain([Signal::CHILD]).map(|signal| {
             unix::signal(SignalKind::from_raw(signal.as_raw())).map(|stream| (signal, stream))
         });
-        let signals = signals.collect::<io::Result<_>>();
-        let signals =
-            signals.map_err(|e| Failure::environment(format!("cannot handle signals: {e}")))?;
-        let inherited = adopt_orphans().and_then(|()| descendants(&[])).unwrap_or_else(|e| {
-            say(format_args!(
-                "cannot track the command's processes: {e}; some may outlive the lock"
-            ));
-            Vec::new()
-        });
-        let has_group = !process::is_terminal(&io::stdin());
-        let mut command = Command::new(program);
-        command.args(arguments).env("HOLDFAST_FENCE", fence.to_string());
-        if has_group {
+        let signals = signals.collect::<io::Result<_>>()?;
+        if group == Group::Own {
             command.process_group(0);
         }
-        let pid = command.spawn().map(|child| Pid::from_child(&child)).map_err(|e| Failure {
-            // The statuses that shells use.
-            status: if e.kind() == ErrorKind::NotFound { 127 } else { 126 },
-            message: format!("cannot run {}: {e}", program.to_string_lossy().escape_debug()),
-            answer: None,
-        })?;
+        let pid = command.spawn().map(|child| Pid::from_child(&child))?;
         Ok(Self {
             pid,
             status: None,
-            group: has_group.then_some(pid),
+            group: (group == Group::Own).then_some(pid),
             inherited: inherited.into_iter().map(|process| process.pid).collect(),
             signals,
             interrupted: false,
@@ -91,15 +90,44 @@ impl Child {
                 Some(_) if !self.terminated => self.send(Signal::TERM),
                 _ => {}
             }
-            let arrivals = self.signals.iter_mut().map(|(signal, stream)| {
-                Box::pin(async move {
-                    stream.recv().await;
-                    *signal
-                })
-            });
-            let signal = select_all(arrivals).await.0;
+            let signal = self.next_signal().await;
             self.forward(signal);
         }
+    }
+
+    /// Forwards signals to the child alone, until it has exited.
+    pub(super) async fn relay(&mut self) {
+        while self.status.is_none() {
+            match self.next_signal().await {
+                Signal::CHILD => self.reap(),
+                signal => {
+                    self.interrupted |= STOPPING.contains(&signal);
+                    self.signal(signal);
+                }
+            }
+        }
+    }
+
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.interrupted
+    }
+
+    /// Sends a signal to the child alone.
+    pub(super) fn signal(&self, signal: Signal) {
+        // The id of a reaped process may be reused.
+        if self.status.is_none() {
+            report(kill_process(self.pid, signal));
+        }
+    }
+
+    async fn next_signal(&mut self) -> Signal {
+        let arrivals = self.signals.iter_mut().map(|(signal, stream)| {
+            Box::pin(async move {
+                stream.recv().await;
+                *signal
+            })
+        });
+        select_all(arrivals).await.0
     }
 
     fn forward(&mut self, signal: Signal) {
@@ -109,8 +137,8 @@ impl Child {
             if self.group.is_some() || ![Signal::INT, Signal::QUIT].contains(&signal) {
                 self.send(signal);
             }
-        } else if OTHERS.contains(&signal) && self.status.is_none() {
-            report(kill_process(self.pid, signal));
+        } else if OTHERS.contains(&signal) {
+            self.signal(signal);
         }
     }
 
@@ -154,7 +182,7 @@ impl Child {
         self.processes().into_iter().map(|process| process.pid).collect()
     }
 
-    /// The command and its descendants. Without `/proc`, which `start` reported, only the command.
+    /// The command and its descendants. Without `/proc`, only the command.
     fn processes(&self) -> Vec<Process> {
         let mut found = descendants(&self.inherited).unwrap_or_default();
         if self.status.is_none() && found.iter().all(|process| process.pid != self.pid) {
@@ -178,12 +206,18 @@ impl Child {
     }
 }
 
+/// Keeps all later descendants below this process. Returns those that it has already.
+pub(super) fn track_descendants() -> io::Result<Vec<Process>> {
+    adopt_orphans()?;
+    descendants(&[])
+}
+
 /// Makes this process the parent of the descendants whose own parent exits.
 fn adopt_orphans() -> io::Result<()> {
     #[cfg(target_os = "linux")]
     return Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?);
     #[cfg(not(target_os = "linux"))]
-    Err(ErrorKind::Unsupported.into())
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn report(sent: Result<(), Errno>) {
