@@ -142,6 +142,7 @@ impl Model {
         let current = self.pinned(&c.name, c.incarnation)?.version;
         require(c.version == current, TopicAnswer::WrongVersion { current })?;
         self.delete_topic(&DeleteTopic { name: c.name, incarnation: None }).expect("it exists");
+        self.placements.take_ended().into_iter().for_each(|it| self.add_tombstone(it));
         Ok(TopicAnswer::Deleted { incarnation: c.incarnation })
     }
 
