@@ -54,6 +54,8 @@ impl Nodes {
         Builder::new(&name, self.path(&name))
             .initial_members([1, 2, n.max(3)].map(|n| (format!("n{n}"), format!("{net}.{n}:7700"))))
             .http_addr(format!("{net}.{n}:7600"))
+            // A test reads the status of n2 over HTTP. The others keep the default.
+            .insecure_loopback(n == 2)
             .insecure_loopback(true)
             .timing(HEARTBEAT, ELECTION)
     }
