@@ -1,6 +1,7 @@
 //! Liveness and readiness from the start of a node.
 
-use crate::common::{Cluster, Testbed, binary, disk, eventually, http, metric};
+use crate::common::{Cluster, Testbed, binary, disk, eventually, http, metric, sleep};
+use std::time::Duration;
 
 #[test]
 fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
@@ -38,5 +39,21 @@ fn a_rule_makes_readiness_wait_for_the_first_sweep_and_the_probe_says_why() {
     disk::create_dir(&topics).expect("created");
     trio.ready(0);
     assert_eq!(metric(port, "holdfast_create_gate_open"), 1);
+    trio.stop_all();
+}
+
+#[test]
+fn a_member_with_a_rebuilt_store_takes_partitions_at_once_and_is_advised_to_restart() {
+    let _testbed = Testbed::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut trio = Cluster::of_three(dir.path(), &[]);
+    trio.stop(0);
+    disk::write(trio.data(0).join("store/meta.redb"), [7; 8192]).expect("the disk works");
+    trio.start(0, binary(), &[]);
+    trio.all_ready();
+    sleep(Duration::from_secs(3));
+    assert_eq!(metric(trio.port, "holdfast_create_gate_open"), 1);
+    let (_, step) = http(trio.port, "GET", "/v1/next-step", b"");
+    assert!(step.contains("a restart clears this alarm") && !step.contains("Wait"), "{step}");
     trio.stop_all();
 }

@@ -408,9 +408,14 @@ impl Passes {
         swept.map(drop)
     }
 
-    /// Sweeps if the store has been scanned and the node is ready. Returns true if it did.
+    /// Sweeps if the node is ready and awaits no scan of its store. Returns true if it did.
     fn sweep_if_ready(&mut self) -> Result<bool, PassFailure> {
-        let can_sweep = self.reconciler.metadata().trust()? == Trust::Walked && self.ready();
+        let awaits_scan = match self.reconciler.metadata().trust()? {
+            Trust::Unwalked => true,
+            // Waiting cannot make a rebuilt store trusted. The guard keeps every copy, and says why.
+            Trust::Walked | Trust::Rebuilt => false,
+        };
+        let can_sweep = !awaits_scan && self.ready();
         if can_sweep {
             // Otherwise the sweep would report every copy of a restored cluster as quarantined.
             self.provide(0)?;
