@@ -13,6 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use holdfast_consensus::Micros;
 use holdfast_sim::choices::{Actor, Stream};
 use std::cell::Cell;
+use std::time::Duration;
 
 /// The number under which a tape has the first event.
 const FIRST_SLOT: u64 = 2_000;
@@ -37,6 +38,8 @@ const DOWNTIMES: (u64, u64) = (100, 25_000);
 const OUTAGES: (u64, u64) = (4_000, 24_000);
 /// The time after an outage in which a member tries its store again.
 const REOPENS_WITHIN: Micros = 8 * SECOND;
+/// No limit runs during an event, so a call that hangs needs one of its own.
+const TRANSFER_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct SecondEvents {
@@ -122,7 +125,12 @@ async fn strike(world: &World, victim: &Machine, slot: &Slot) {
 /// Asks once. The recovery may have no quorum for it.
 async fn make_leader(world: &World, machine: &Machine) {
     let has_succeeded = if world.setup.is_embedded {
-        embedded::transfer(world, machine).await.is_ok()
+        let transfer = holdfast_env::timeout(TRANSFER_WITHIN, embedded::transfer(world, machine));
+        let result = transfer.await;
+        if result.is_err() {
+            world.fail("progress", format!("a transfer to {} does not return", machine.name));
+        }
+        matches!(result, Ok(Ok(())))
     } else {
         let command = Command::Lead(machine.name.clone());
         command.attempt(&crate::world::world(), 1, command.shortest_timeout_ms()).await.is_ok()

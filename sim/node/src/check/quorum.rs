@@ -40,10 +40,15 @@ fn snapshot_time(world: &World, group: usize) -> Micros {
     states.max().unwrap_or(0) / world.setup.sizes.chunk_bytes as u64 * world.setup.disk_latency
 }
 
-/// A replica that has begun to receive a snapshot gets the time to store it and to install it.
+/// A replica that has begun to receive a snapshot gets the time to store it and to install it. The leader may compact its
+/// log meanwhile, so a second snapshot is excused too. Further transfers are not.
 pub(super) fn on_snapshot_offer(world: &World, machine: &Machine, group: usize) {
     let time = 2 * snapshot_time(world, group);
-    world.truth.borrow_mut().groups[group].replicas[machine.number].catches_up.0 += time;
+    let replica = &mut world.truth.borrow_mut().groups[group].replicas[machine.number];
+    replica.transfers += 1;
+    if replica.transfers <= 2 {
+        replica.catches_up.0 += time;
+    }
 }
 
 /// What a node has published about its replica in a group.
@@ -87,6 +92,8 @@ pub(crate) struct Replica {
     is_member: bool,
     /// When it has caught up after a fault, an election or its admission, or must have, and with which index.
     catches_up: (Micros, Index),
+    /// The snapshots that it has begun to receive during this catch-up.
+    transfers: u32,
     /// Since when it, its leader, a quorum and the links between them have been without a fault.
     pub(crate) works_since: Option<Micros>,
     /// When it last worked, and when it had last been out of order for long enough to count as lost.
@@ -348,10 +355,12 @@ impl Truth {
             let ready = status.filter(|it| it.not_ready.is_none() && it.no_space.is_none());
             if !(replica.is_member && is_led && is_sound(machine)) {
                 replica.catches_up = (due, committed.index);
+                replica.transfers = 0;
             } else if ready.is_some_and(|it| {
                 it.applied.last.index.min(it.durable.index) >= replica.catches_up.1
             }) {
                 replica.catches_up.0 = now;
+                replica.transfers = 0;
             }
             latest.push(status.map(|it| &it.membership));
         }

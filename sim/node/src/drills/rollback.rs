@@ -72,9 +72,9 @@ async fn of_a_bare_majority(drill: &Drill<'_>, of_streams: bool) {
     };
     second_event::during(world, copies, write_beside(&[copies, absent].concat())).await;
     second_event::during(world, holders, write_beside(late)).await;
-    // A fenced member names its remedy. The cluster needs none while the others are a majority.
+    // A fenced copy names its remedy. The cluster needs none while the others are a majority.
     let serves_or_is_fenced = async || {
-        let fenced = all.iter().filter(|it| is_fenced(it, of_streams) == Some(true)).count();
+        let fenced = copies.iter().filter(|it| is_fenced(it, of_streams) == Some(true)).count();
         if 2 * fenced >= all.len() { Ok(()) } else { try_write(drill, absent[0], of_streams).await }
     };
     drill.retry(serves_or_is_fenced).await;

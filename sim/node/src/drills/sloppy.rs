@@ -1,7 +1,6 @@
 //! Ends a seed with mistakes: more partitions move while their old owners come and go, and then a day passes.
 
 use super::Drill;
-use super::advised::{keep_copy_in_use, next_step};
 use crate::check::acknowledged::partition_of_row;
 use crate::check::finish::{self, is_placed};
 use crate::clients::arguments::part;
@@ -14,7 +13,6 @@ use holdfast_consensus::Micros;
 use holdfast_fsm::records::Assignment;
 use holdfast_node::node::copy::wanted;
 use holdfast_partitions::plane::Place;
-use holdfast_service::next_step::NextStep;
 
 const TOPIC: &str = "data-sloppy";
 const ROUNDS: usize = 3;
@@ -30,7 +28,6 @@ impl Drill<'_> {
             self.round(round, &part(&self.slot, round)).await;
         }
         if self.slot.one_in("drains", 2) {
-            self.keep_copies_in_use().await;
             drain(world, self.machine.number, false).await;
             resume(world, self.machine.number).await;
         }
@@ -38,21 +35,6 @@ impl Drill<'_> {
         world.brokers.set(Activity::Copying);
         self.pass_a_day(|| mistakes::lose_trashed_records(world, &self.slot)).await;
         finish::run(world).await;
-    }
-
-    /// Makes every choice that would hold a drain back.
-    async fn keep_copies_in_use(&self) {
-        let choose = async || {
-            keep_copy_in_use(self.world).await?;
-            match next_step(self.world, self.machine).await? {
-                // A member that has just started may have another copy to choose from.
-                step @ (NextStep::Choose { .. } | NextStep::Wait(_)) => {
-                    Err(format!("the next step is still: {step}"))
-                }
-                _ => Ok(()),
-            }
-        };
-        self.retry(choose).await;
     }
 
     fn row(&self, partition: usize) -> Option<Assignment> {

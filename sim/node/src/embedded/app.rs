@@ -76,10 +76,12 @@ impl Data {
     pub(super) fn append(&mut self, append: Append, context: Context, window: Duration) -> usize {
         self.versions.extend(self.versions.is_empty().then_some((context.version(), 0)));
         self.ids.push(append.id);
+        let due_before = self.due;
         if append.id.is_multiple_of(DEADLINE_EVERY) {
             self.due = Some(context.time() + DEADLINE_AFTER);
         }
-        let why = world().history().on_apply(Step { append, context, after: self.clone() }, window);
+        let step = Step { append, context, due_before, after: self.clone() };
+        let why = world().history().on_apply(step, window);
         why.inspect(|why| world().fail("embedded-apply", format!("{context:?} {why}: {self:?}")));
         self.ids.len() - 1
     }
@@ -89,6 +91,8 @@ impl Data {
 pub(super) struct Step {
     pub(super) append: Append,
     pub(super) context: Context,
+    /// The deadline that the command has found. It shows whether the previous one had expired.
+    pub(super) due_before: Option<Duration>,
     pub(super) after: Data,
 }
 
@@ -132,7 +136,7 @@ impl History {
     }
 
     fn on_apply(&mut self, step: Step, window: Duration) -> Option<&'static str> {
-        let Step { append, context, after: Data { ids, versions, .. } } = &step;
+        let Step { append, context, after: Data { ids, versions, .. }, .. } = &step;
         if let Some(first) = self.steps.get(ids.len() - 1) {
             return (*first != step).then_some("differs from what another replica has applied");
         }

@@ -196,16 +196,27 @@ pub(super) fn enter(site: Site) -> Result<()> {
         if fault.delay > 0 {
             faults.charge(&fault);
         }
-        match site {
-            _ if !fault.fails => {}
-            // A migration fails for its data, not for its disk.
-            Site::Migrate | Site::CommitOfMigration => {
-                return Err("a constraint is violated".into());
-            }
-            _ => return Err(std::io::Error::from(Errno::IO).into()),
+        if fault.fails {
+            return fail(&world, &fault);
         }
     }
     Ok(())
+}
+
+/// Returns the injected error. It excuses a stop that names it, unless the fault lasts until it is lifted.
+fn fail(world: &World, fault: &Fault) -> Result<()> {
+    let result: Result<()> = match fault.site {
+        // A migration fails for its data, not for its disk.
+        Site::Migrate | Site::CommitOfMigration => Err("a constraint is violated".into()),
+        _ => Err(std::io::Error::from(Errno::IO).into()),
+    };
+    result.inspect_err(|error| {
+        if let Some(machine) = world.current_machine()
+            && let Some(until) = fault.until.checked_add(AFTERMATH)
+        {
+            machine.excuse_for(&error.to_string(), world.now(), until);
+        }
+    })
 }
 
 /// The time by which a job that computes a hash or a trial starts late.
@@ -253,9 +264,6 @@ pub(super) async fn inject(world: &Rc<World>) {
         let victim = pick(&enabled(world), slot.machine);
         let until = world.setup.duration.min(world.now() + slot.duration("lasts", DURATIONS));
         let fault = Fault { until, spares_start: false, ..Fault::of(world, &slot, slot.kind) };
-        if fault.fails {
-            victim.excused_until.update(|it| it.max(until + AFTERMATH));
-        }
         world.embedded.faults.add(victim, fault);
         // Otherwise these sites would rarely be reached.
         if matches!(fault.site, Site::Open | Site::Notes) {
@@ -268,7 +276,6 @@ pub(super) async fn inject(world: &Rc<World>) {
 pub(crate) async fn fail_store(world: &World, victim: &Machine, slot: &Slot) {
     let lasts = slot.duration("lasts", DURATIONS);
     let until = world.now() + lasts;
-    victim.excused_until.update(|it| it.max(until + AFTERMATH));
     let fault = Fault { until, spares_start: false, ..Fault::of(world, slot, "failing-method") };
     world.embedded.faults.add(victim, fault);
     sleep(lasts).await;

@@ -303,7 +303,8 @@ impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Memb
     }
 
     async fn subscribe(&self, host: &Host<A>, known: usize) -> Outcome {
-        let (first, mut commands) = host.subscribe(|it| data(it).ids.len()).await?;
+        let ((first, mut due), mut commands) =
+            host.subscribe(|it| (data(it).ids.len(), data(it).due)).await?;
         check!(self, (first, known), "subscribes at a stale state" unless first >= known,);
         holdfast_env::timeout(Duration::from_secs(2), host.stopped()).await.unwrap_or(Ok(()))?;
         let applied = self.applied();
@@ -311,14 +312,21 @@ impl<A: Replicated<Command: Command, Reply = usize> + borrow::Borrow<Data>> Memb
             let next = loop {
                 let next = commands.next().now_or_never().transpose()?;
                 let next = next.map(|it| (it.command.clone().into(), it.context, it.reply));
-                if next.as_ref().is_none_or(|(append, ..): &(Append, _, _)| append.id != EXPIRY) {
-                    break next;
-                }
+                let Some((Append { id: EXPIRY, .. }, context, _)) = next else { break next };
+                let expired = due.take();
+                check!(self, (context, expired),
+                    "announces an expiry that is not due" unless expired.is_some_and(|at| at <= context.time()),
+                );
             };
             let history = self.world.history();
-            let step = history.steps[..applied]
-                .get(position)
-                .map(|it| (it.append.clone(), it.context, position));
+            let step = history.steps[..applied].get(position);
+            if let Some(step) = step {
+                check!(self, (due, step.due_before),
+                    "announces other expiries than it has applied" unless due == step.due_before,
+                );
+                due = step.after.due;
+            }
+            let step = step.map(|it| (it.append.clone(), it.context, position));
             check!(self, (next, step), "announces another command than it has applied" unless next == step,);
         }
         Ok(())

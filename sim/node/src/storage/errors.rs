@@ -76,7 +76,7 @@ pub(crate) async fn outage_on(
     for machine in &machines {
         machine.store_outage.set((outage, until));
         // A member verifies its store again every few seconds, and may then have to restart.
-        machine.excuse_for_file("store", world.now(), until + 8 * SECOND);
+        machine.excuse_for("store", world.now(), until + 8 * SECOND);
         if restarts {
             world.kill(machine);
         }
@@ -126,7 +126,7 @@ pub(crate) async fn start_with_an_unreadable_file(world: &World, machine: &Machi
     let Some((path, _)) = files.get(slot.draw("file") % files.len().max(1)) else { return };
     tracing::info!("FAULT {} cannot read {path}", machine.name);
     let name = path.rsplit('/').next().expect("there is a last part");
-    machine.excuse_for_file(name, world.now(), world.now() + 4 * SECOND);
+    machine.excuse_for(name, world.now(), world.now() + 4 * SECOND);
     if slot.one_in("zeros", 2) {
         disk.read_zeros(path, 0);
     } else {

@@ -65,8 +65,8 @@ pub(crate) struct Machine {
     pub(crate) store_outage: Cell<(Outage, Micros)>,
     /// Its disk has a fault, or had one recently, until this time.
     pub(crate) excused_until: Cell<Micros>,
-    /// The name of the files that had the last such fault, and the end of that excuse.
-    pub(crate) faulty_file: RefCell<Option<(String, Micros)>>,
+    /// The file name or the error text of the last such fault, and the end of that excuse.
+    pub(crate) only_cause: RefCell<Option<(String, Micros)>>,
     /// The name of a small file that cannot be read now.
     pub(crate) unreadable_file: RefCell<Option<String>>,
     /// Rises whenever its files are replaced.
@@ -132,7 +132,7 @@ impl Machine {
             is_tampered: Cell::new(false),
             store_outage: Cell::new((Outage::Reads, 0)),
             excused_until: Cell::new(0),
-            faulty_file: RefCell::default(),
+            only_cause: RefCell::default(),
             unreadable_file: RefCell::default(),
             generation: Cell::new(0),
             last_read: Cell::new(0),
@@ -237,17 +237,19 @@ impl Machine {
         time < self.excused_until.get()
     }
 
-    /// Excuses the machine for a fault of the files with this name. A stop must name them, unless it has another excuse.
-    pub(crate) fn excuse_for_file(&self, name: &str, now: Micros, until: Micros) {
-        let has_other_excuse = self.is_excused(now);
-        self.excused_until.update(|it| it.max(until));
-        self.faulty_file.replace((!has_other_excuse).then(|| (name.to_owned(), until)));
+    /// Excuses the machine for a faulty file or an injected error. A stop must name that cause, unless it has another excuse.
+    pub(crate) fn excuse_for(&self, cause: &str, now: Micros, until: Micros) {
+        let is_same = |it: (String, Micros)| it.0 == cause && it.1 == self.excused_until.get();
+        let has_other_excuse = self.is_excused(now) && !self.only_cause.take().is_some_and(is_same);
+        let until = until.max(self.excused_until.get());
+        self.excused_until.set(until);
+        self.only_cause.replace((!has_other_excuse).then(|| (cause.to_owned(), until)));
     }
 
     /// True if a disk fault explains a stop with this error.
     pub(crate) fn may_stop_with(&self, error: &str, now: Micros) -> bool {
-        let faulty_file = self.faulty_file.borrow();
-        let only_cause = faulty_file.as_ref().filter(|it| it.1 == self.excused_until.get());
+        let only_cause = self.only_cause.borrow();
+        let only_cause = only_cause.as_ref().filter(|it| it.1 == self.excused_until.get());
         self.is_excused(now) && only_cause.is_none_or(|(name, _)| error.contains(name))
     }
 

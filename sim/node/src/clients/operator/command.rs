@@ -5,7 +5,7 @@ use super::partitions::archive_obstacle;
 use crate::check::acknowledged::are_elsewhere;
 use crate::clients::calls::execute;
 use crate::clients::request::{Request, json};
-use crate::drills::next_step;
+use crate::drills::{keep_copy_in_use, next_step};
 use crate::second_event;
 use crate::slots::pick;
 use crate::storage::errors::restart_if_rebuilt;
@@ -290,6 +290,11 @@ impl Command {
                         archive_obstacle(world, machine, &why.message);
                         if why.message.contains("restart the node") {
                             restart_if_rebuilt(world, machine);
+                        }
+                        if why.message.contains("a partition needs a repair")
+                            && let Err(why) = Box::pin(keep_copy_in_use(world)).await
+                        {
+                            tracing::info!("OPERATOR cannot ask for the next step: {why}");
                         }
                     }
                 }

@@ -2,6 +2,7 @@
 
 use super::call::has_goal;
 use super::{Command, partitions, rules, voters};
+use crate::check::acknowledged::are_elsewhere;
 use crate::check::finish::{WITHIN, eventually};
 use crate::check::{ensure, removals};
 use crate::clients::{self, leases};
@@ -88,12 +89,25 @@ async fn interrupt(world: &Rc<World>, machine: &Machine, request: &MembershipReq
         && !was_recorded
     {
         let is_finished = async || {
+            if matches!(request, MembershipRequest::Leave { lost: false, .. }) {
+                archive_last_copy(world, machine);
+            }
             ensure!(!is_recorded(), "the leader has not finished {request:?}");
             let ends = [0, 1].map(|group| world.ledger.borrow().log(group).end());
             has_followed(world, request.newcomer().unwrap_or(&machine.name), request, (begun, ends))
         };
         eventually(world, ("progress", world.setup.duration + WITHIN), is_finished).await;
         world.mark("finished-by-the-leader");
+    }
+}
+
+/// A departure must wait while the machine has the only instance of a record. Once an alarm names the copy, the operator
+/// archives it. The leader must then continue without another request.
+fn archive_last_copy(world: &World, machine: &Machine) {
+    if are_elsewhere(world, machine, world.now()).is_err() {
+        for alarm in machine.node().iter().flat_map(|node| node.alarms()) {
+            partitions::archive_obstacle(world, machine, &alarm.text);
+        }
     }
 }
 
