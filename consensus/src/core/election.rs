@@ -40,6 +40,7 @@ use super::Core;
 use super::deferred::DeferredReply;
 use super::role::{Candidate, Follower, PreCandidate, Role, Transition};
 use super::shared::Shared;
+use super::slow_links::Turn;
 use super::transfer::Applying;
 use crate::duty::rollback::VoteFloor;
 use crate::event::Event;
@@ -144,6 +145,7 @@ impl Core {
     /// Starts a new election if the election timeout has elapsed (Raft 5.2). Every such election
     /// starts with a pre-vote. Runs after each input.
     pub(crate) fn check_election_timer(&mut self) {
+        self.end_wait();
         let now = self.shared.now;
         let transition = match &mut self.role {
             Role::Follower(role) if role.paused_at.is_some() => {
@@ -208,6 +210,7 @@ impl Core {
             unasked: BTreeSet::from_iter(others),
             asked_early: false,
             transfer,
+            pre_vote: None,
         }));
         self.advance_campaign();
     }
@@ -232,12 +235,19 @@ impl Core {
     /// Counts a reply to this member's vote or pre-vote request. If a rejection carries a higher
     /// term, the caller adopts that term instead of calling this.
     pub(crate) fn on_vote_reply(&mut self, from: MemberId, reply: VoteReply) {
-        let transition = match &mut self.role {
-            Role::PreCandidate(role) if reply.pre => role.on_reply(&self.shared, from, reply),
-            Role::Candidate(role) if !reply.pre => role.on_reply(&mut self.shared, from, reply),
-            _ => Transition::Stay,
-        };
-        self.transition(transition);
+        match &mut self.role {
+            Role::Candidate(role) if !reply.pre => {
+                let transition = role.on_reply(&mut self.shared, from, reply);
+                self.transition(transition);
+            }
+            Role::PreCandidate(role) if reply.pre && !role.turn.is_waiting() => {
+                if role.on_reply(&self.shared, from, reply) != Transition::Stay {
+                    self.on_pre_vote_won(from);
+                }
+            }
+            _ if reply.pre => self.on_late_pre_vote(from, reply),
+            _ => {}
+        }
     }
 
     /// Adopts a higher term and becomes a follower (Raft 5.1). If this member was the leader, it
@@ -416,12 +426,10 @@ impl Core {
         let deadline = shared.election_deadline();
         let yields_until = match &self.role {
             Role::Follower(follower) => follower.timeout,
-            // Holdfast extension: on slow links, random timeouts separate the candidates poorly.
-            // After repeated failures, a candidate gives way to a better one for one timeout.
-            Role::Candidate(_) if shared.timeouts.have_grown() => deadline,
             _ => shared.now,
         };
-        let role = PreCandidate { deadline, resend_at, yields_until, votes };
+        let turn = Turn::after(&self.role, shared);
+        let role = PreCandidate { deadline, resend_at, yields_until, turn, votes };
         let transition = role.tally(&self.shared);
         self.set_role(Role::PreCandidate(role));
         self.transition(transition);

@@ -84,6 +84,7 @@ impl Core {
                 let follower = Follower::until(role.yields_until);
                 self.set_role(Role::Follower(follower));
             }
+            Role::PreCandidate(role) if has_priority => role.turn.on_better_member(),
             Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => {}
         }
     }

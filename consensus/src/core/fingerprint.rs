@@ -79,12 +79,21 @@ impl Core {
             Role::Follower(Follower { timeout, deadline, paused_at }) => {
                 (deadline < timeout, paused_at.is_some()).hash(h);
             }
-            Role::PreCandidate(PreCandidate { votes, yields_until, deadline: _, resend_at: _ }) => {
+            Role::PreCandidate(role) => {
+                // Omitted: giving way equals a delay of the deciding reply. `votes` shows the wait.
+                let PreCandidate { votes, yields_until, turn: _, deadline: _, resend_at: _ } = role;
                 (votes, self.shared.now < *yields_until).hash(h);
             }
             Role::Candidate(role) => {
-                let Candidate { deadline, votes, unasked, asked_early, transfer, resend_at: _ } =
-                    role;
+                let Candidate {
+                    deadline,
+                    votes,
+                    unasked,
+                    asked_early,
+                    transfer,
+                    resend_at: _,
+                    pre_vote: _,
+                } = role;
                 (votes, deadline.is_some(), transfer).hash(h);
                 (unasked, *asked_early && deadline.is_none()).hash(h);
             }

@@ -2,6 +2,7 @@
 //! role owns the state that only it needs.
 
 use super::leader::Leader;
+use super::slow_links::{Turn, WonPreVote};
 use crate::event::{RoleKind, StepDown};
 use crate::types::{MemberId, Micros};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,14 +44,16 @@ impl Follower {
 /// A member that runs a pre-vote to find out whether it could win an election.
 #[derive(Clone, Debug)]
 pub(crate) struct PreCandidate {
-    /// When to start a new pre-vote.
+    /// When to start a new pre-vote, or the election if it has won and gives way.
     pub(crate) deadline: Micros,
     /// When to repeat the request to voters that have not granted it. Their leader stickiness may
     /// have expired by then.
     pub(crate) resend_at: Micros,
     /// Until then, this pre-vote gives way to a better candidate's. In a fast failover, that is the
-    /// election timeout that this member had as a follower. After failed elections, it is `deadline`.
+    /// election timeout that this member had as a follower.
     pub(crate) yields_until: Micros,
+    /// Whether it gives way on a slow link.
+    pub(crate) turn: Turn,
     /// The latest reply from each voter, so that duplicates count once.
     pub(crate) votes: BTreeMap<MemberId, bool>,
 }
@@ -71,6 +74,8 @@ pub(crate) struct Candidate {
     pub(crate) asked_early: bool,
     /// True if the leader requested this election, which overrides leader stickiness.
     pub(crate) transfer: bool,
+    /// The pre-vote that it has just won. Late replies to it show the round trip.
+    pub(crate) pre_vote: Option<WonPreVote>,
 }
 
 /// A role change that a handler requests.

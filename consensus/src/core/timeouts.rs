@@ -31,9 +31,7 @@
 //! disk needs. If it waits longer than the configured timeout, it repeats its request, in case that
 //! was lost.
 //!
-//! On slow links, candidates often split the vote again. Once its timeouts have grown, a failed
-//! candidate therefore gives way for one timeout to a pre-vote with a newer log, or with the same
-//! log and a lower member id.
+//! On slow links, a pre-vote shows the round trip before any term has failed (`slow_links.rs`).
 
 use super::latency::Stopwatch;
 use crate::io::CoreConfig;
@@ -125,6 +123,13 @@ impl Timeouts {
         // One lost heartbeat looks like a long round trip, so round trips only prevent shrinking.
         let for_links = round_trip.saturating_mul(COMMITS_PER_TIMEOUT).min(self.min);
         self.set_min(for_commits.max(for_links));
+    }
+
+    /// Grows the timeouts for an election with this round trip. Returns by how much the shortest grew.
+    pub(crate) fn allow_round_trip(&mut self, round_trip: Micros) -> Micros {
+        let before = self.min;
+        self.set_min(before.max(round_trip.saturating_mul(COMMITS_PER_TIMEOUT)));
+        self.min - before
     }
 
     fn set_min(&mut self, wanted: Micros) {

@@ -187,20 +187,54 @@ fn check_quorum_follows_the_timeouts_as_they_shrink() {
     assert_eq!(rig.now - answered_at, 300_000);
 }
 
-#[test]
-fn failed_candidate_gives_way_once_to_a_better_one() {
+/// A pre-candidate whose first pre-vote has timed out, as after a lost connection.
+fn in_a_repeated_pre_vote() -> Rig {
     let mut rig = Rig::follower(3, 5, &[(4, 1)]);
-    for term in 6..8 {
+    let connected_at = rig.now + 1_000_000;
+    while rig.now < connected_at {
         rig.expire();
-        rig.deliver(B, vote(term, true, term, true));
-        rig.sync();
     }
-    let better = vote_request(8, true, (5, 2), false);
-    for role in [RoleKind::Follower, RoleKind::PreCandidate] {
-        while rig.core.role() != RoleKind::PreCandidate {
-            rig.expire();
-        }
+    rig
+}
+
+#[test]
+fn pre_candidate_gives_way_once_to_a_better_one() {
+    let mut rig = in_a_repeated_pre_vote();
+    let better = vote_request(6, true, (5, 2), false);
+    rig.deliver(B, better.clone());
+    rig.deliver(B, vote(6, true, 6, true));
+    let won_at = rig.now;
+    while rig.core.role() == RoleKind::PreCandidate {
         rig.deliver(B, better.clone());
-        assert_eq!(rig.core.role(), role);
+        rig.expire();
+    }
+    assert_eq!(rig.core.role(), RoleKind::Candidate);
+    assert_eq!(rig.now - won_at, 150_000);
+}
+
+#[test]
+fn pre_candidate_gives_way_for_a_whole_round_trip() {
+    let mut rig = in_a_repeated_pre_vote();
+    rig.deliver(B, vote_request(6, true, (5, 2), false));
+    for _ in 0..60 {
+        rig.deliver(B, vote(6, true, 6, true));
+        rig.after(50_000);
+    }
+    let mut out = rig.deliver(B, vote_request(6, false, (5, 2), false));
+    out.extend(rig.sync());
+    assert_eq!(sent_to(&out, B), [vote(6, false, 6, true)]);
+}
+
+#[test]
+fn candidate_waits_for_the_round_trip_of_its_pre_vote_quorum_only() {
+    for (late_voter, still_campaigns) in [(B, true), (C, false)] {
+        let mut rig = in_a_repeated_pre_vote();
+        rig.deliver(B, vote(6, true, 6, true));
+        rig.sync();
+        for _ in 0..60 {
+            rig.after(50_000);
+            rig.deliver(late_voter, vote(6, true, 6, true));
+        }
+        assert_eq!(rig.core.role() == RoleKind::Candidate, still_campaigns);
     }
 }

@@ -5,10 +5,13 @@
 //! - The timeouts stay within the limit of `timeout_limit.rs`, and a follower waits no longer for its leader.
 
 use super::Verdict;
+use super::quorum::Quorum;
 use super::step::{Effect, Step};
-use holdfast_consensus::Micros;
 use holdfast_consensus::event::{Event, RoleKind};
+use holdfast_consensus::message::Message;
 use holdfast_consensus::traits::StateMachine;
+use holdfast_consensus::{MemberId, Micros, Term};
+use std::collections::{BTreeMap, BTreeSet};
 
 const PROPERTY: &str = "voting";
 
@@ -16,9 +19,51 @@ const PROPERTY: &str = "voting";
 pub(super) struct ElectionTimer {
     /// True while the member has voted for another one, and has neither said so nor found a leader.
     owes_vote: bool,
+    /// When the member last requested a pre-vote from each voter.
+    asked_at: BTreeMap<MemberId, Micros>,
+    /// The voters that have granted the current pre-vote, up to the first quorum.
+    granted: BTreeSet<MemberId>,
+    /// The input of this step, if it is a reply to a pre-vote.
+    reply: Option<PreVoteReply>,
+}
+
+#[derive(Copy, Clone, Debug)]
+struct PreVoteReply {
+    voter: MemberId,
+    /// The term for which the voter grants the pre-vote, unless it rejects it.
+    granted_for: Option<Term>,
 }
 
 impl ElectionTimer {
+    pub(super) fn on_message(&mut self, from: MemberId, message: &Message) {
+        if let Message::VoteReply { pre: true, asked, granted, .. } = *message {
+            self.reply = Some(PreVoteReply { voter: from, granted_for: granted.then_some(asked) });
+        }
+    }
+
+    /// The time that this step's reply to a pre-vote has at least taken. It counts only while the
+    /// member campaigns, and only for the quickest quorum that has granted the pre-vote.
+    pub(super) fn pre_vote_trip(&mut self, step: &Step<'_, impl StateMachine>) -> Micros {
+        let is_quorum =
+            |granted: &BTreeSet<_>| step.has(Quorum::Election, |it| granted.contains(&it));
+        let campaigns = matches!(step.after.role, RoleKind::PreCandidate | RoleKind::Candidate);
+        let mut trip = 0;
+        if let Some(PreVoteReply { voter, granted_for }) = self.reply.take().filter(|_| campaigns) {
+            if is_quorum(&self.granted) && self.granted.contains(&voter) {
+                trip = self.asked_at.get(&voter).map_or(0, |at| step.now.saturating_sub(*at));
+            } else if granted_for == Some(step.before.term.next()) && !is_quorum(&self.granted) {
+                self.granted.insert(voter);
+            }
+        }
+        for (to, message) in step.sent() {
+            if let Message::Vote { pre: true, .. } = message {
+                self.asked_at.insert(to, step.now);
+                self.granted.remove(&to);
+            }
+        }
+        trip
+    }
+
     /// `limit` is the longest election timeout that the member may have.
     pub(super) fn check(&mut self, step: &Step<'_, impl StateMachine>, limit: Micros) -> Verdict {
         if step.after.term > step.before.term {

@@ -125,6 +125,7 @@ impl StepCheckers {
         if let Input::Message { from, message } = input {
             self.responses.on_message(*from, message, now);
             self.grants.on_message(message);
+            self.election_timer.on_message(*from, message);
         } else if let Input::PeerReset(peer) = input {
             self.responses.on_reset(*peer);
         }
@@ -143,7 +144,8 @@ impl StepCheckers {
         let earlier_limit = self.timeout_limit.longest();
         let RaftState { term, last, commit, contact, .. } = step.after;
         let round_trip = self.responses.round_trip(step);
-        let state = Observed { term, last: last.index, commit, contact, round_trip };
+        let pre_vote_trip = self.election_timer.pre_vote_trip(step);
+        let state = Observed { term, last: last.index, commit, contact, round_trip, pre_vote_trip };
         let configured = (step.config.election_min, step.config.election_max);
         self.timeout_limit.observe(state, (step.now, step.now), configured);
         let limit = self.timeout_limit.longest();

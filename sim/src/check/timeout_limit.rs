@@ -1,8 +1,8 @@
 //! The longest election timeout that a replica may have now. Both simulators use this model.
 //!
-//! Only two things justify more than the configured timeouts. One is a term that has committed
-//! nothing, and it counts until a later term commits. The other is a commit that was slow in the
-//! last few seconds. Slow round trips of that time justify keeping a timeout, but no growth.
+//! Only three things justify more than the configured timeouts. A term that has committed nothing
+//! and a slow quorum of a pre-vote count until a later term commits. A slow commit counts for a few
+//! seconds. A leader's slow round trips of that time justify keeping a timeout, but no growth.
 
 use holdfast_consensus::traits::Contact;
 use holdfast_consensus::{Index, Micros, Term};
@@ -26,6 +26,8 @@ pub struct Observed {
     pub contact: Option<Contact>,
     /// The round trip to a majority if it leads, and otherwise zero.
     pub round_trip: Micros,
+    /// The round trip to its quickest quorum if it campaigns, and otherwise zero.
+    pub pre_vote_trip: Micros,
 }
 
 /// The model for one process.
@@ -71,6 +73,7 @@ impl TimeoutLimit {
             self.justify(justified_by(now - appended_at.max(self.entered_at)), now);
         }
         self.justify(justified_by(state.round_trip).min(self.longest), now);
+        self.longest = self.longest.max(justified_by(state.pre_vote_trip));
         if state.term > previous.term {
             // A whole term may have passed between two observations.
             let failed_since = if self.has_committed { since } else { self.entered_at };
@@ -121,7 +124,8 @@ mod tests {
         let own_term = commit > Index(0);
         let contact = Some(Contact { leader: MemberId(2), term, commit, own_term, at });
         let round_trip = limit.previous.round_trip;
-        let state = Observed { term, last: Index(last), commit, contact, round_trip };
+        let last = Index(last);
+        let state = Observed { term, last, commit, contact, round_trip, pre_vote_trip: 0 };
         limit.observe(state, (at, at), CONFIGURED);
         limit.longest()
     }

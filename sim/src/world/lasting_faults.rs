@@ -91,6 +91,8 @@ pub(super) struct LastingFaults {
     /// Whether clients may call each node.
     is_served_by: Vec<bool>,
     delays: RecentDelays,
+    /// When the fastest majority's shortest log can have caught up, at one window per round trip.
+    caught_up_at: Micros,
     /// The node whose log is corrupt, and since when.
     corrupted: Option<(usize, Micros)>,
     /// When the jobs and messages that began during the last round have ended.
@@ -245,9 +247,27 @@ impl<S: Subject> WorldOf<S> {
         let Some(delay) = delays.filter(suffices).min() else { return false };
         let serves = |node| !is_excluded(node, delay) && self.is_member(node);
         let leader_links = self.leader().map_or(0, |leader| members[leader].link_delay());
-        self.lasting.is_served_by = (0..members.len()).map(serves).collect();
+        let is_served_by = Vec::from_iter((0..members.len()).map(serves));
+        // Only a change of the majority counts, so a stalled leader cannot add to its own allowance.
+        if is_served_by != self.lasting.is_served_by {
+            self.lasting.caught_up_at = self.now + self.backlog_in_windows(&is_served_by) * delay;
+            self.lasting.is_served_by = is_served_by;
+        }
         self.lasting.delays.observe(delay.max(leader_links), self.now);
         true
+    }
+
+    /// How many full windows of appends may lie between the shortest and the longest of these nodes' logs.
+    fn backlog_in_windows(&self, is_included: &[bool]) -> u64 {
+        let nodes = self.nodes.iter().zip(is_included).filter(|(_, is_included)| **is_included);
+        let ends = nodes.map(|(node, _)| node.ground.last().index.0);
+        let backlog = ends.clone().max().unwrap_or(0) - ends.min().unwrap_or(0);
+        backlog / self.setup.limits.window_messages as u64
+    }
+
+    /// The part of a wait since this time that the catch-up does not explain.
+    fn waited_since(&self, start: Micros) -> Micros {
+        self.now.saturating_sub(start.max(self.lasting.caught_up_at))
     }
 
     fn bound(&self, delay: Micros) -> Bound {
@@ -295,8 +315,8 @@ impl<S: Subject> WorldOf<S> {
     /// Some operation must succeed within the bound, and every call must get its response.
     fn check_slow_progress(&mut self) -> Verdict {
         self.excuse_idle_time();
-        let waited = self.progress.waited(self.now);
-        self.bound_since(self.now - waited).check(waited, || {
+        let since = self.now - self.progress.waited(self.now);
+        self.bound_since(since).check(self.waited_since(since), || {
             format!("no operation has succeeded; {}", self.describe_lasting_faults())
         })?;
         for client in 0..self.setup.clients {
@@ -305,7 +325,7 @@ impl<S: Subject> WorldOf<S> {
                 self.on_client_timeout(client, ticket);
                 continue;
             }
-            self.bound_since(since).check(self.now - since, || {
+            self.bound_since(since).check(self.waited_since(since), || {
                 let name = &self.nodes[node].name;
                 format!("{name} has not responded to a call; {}", self.describe_lasting_faults())
             })?;

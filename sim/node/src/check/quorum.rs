@@ -129,15 +129,39 @@ impl Group {
         self.replicas.iter().map(|it| it.timeout.current).fold(world.setup.election(), Micros::max)
     }
 
+    /// The round trip from a machine to the quickest quorum that it can reach.
+    fn quorum_trip(
+        &self,
+        world: &World,
+        from: usize,
+        members: &Membership,
+        paths: &[Vec<Path>],
+    ) -> Option<Micros> {
+        let network = world.network.borrow();
+        let trip = |to: usize| {
+            (paths[from][to].delivers && paths[to][from].delivers)
+                .then(|| network.round_trip(from, to))
+        };
+        let suffices = |limit: &Micros| {
+            self.has_quorum(members, |to| to == from || trip(to).is_some_and(|it| it <= *limit))
+        };
+        (0..self.replicas.len()).filter_map(trip).filter(suffices).min()
+    }
+
     /// Follows the timeouts of the replicas, once their contact is up to date.
     fn sample_timeouts(
         &mut self,
         world: &World,
         published: &[Option<Arc<Published>>],
         hosts: &[Host],
+        paths: &[Vec<Path>],
     ) {
-        for ((replica, published), host) in self.replicas.iter_mut().zip(published).zip(hosts) {
-            replica.timeout.observe(world, published.as_deref(), host.absent_at);
+        for (machine, (published, host)) in published.iter().zip(hosts).enumerate() {
+            let status = published.as_ref().and_then(|it| it.replica.as_ref());
+            let trip =
+                status.and_then(|it| self.quorum_trip(world, machine, &it.membership, paths));
+            let timeout = &mut self.replicas[machine].timeout;
+            timeout.observe(world, published.as_deref(), host.absent_at, trip.unwrap_or(0));
         }
         let election = self.election(world);
         for Replica { timeout, led_at, .. } in &mut self.replicas {
@@ -271,7 +295,7 @@ impl Truth {
             let latest = self.sample_members(group, &published, &committed, due);
             self.sample_quorums(group, &latest, &committed);
             self.sample_contact(group, &latest, has_backlog);
-            self.groups[group].sample_timeouts(world, &published, &self.hosts);
+            self.groups[group].sample_timeouts(world, &published, &self.hosts, &self.paths);
         }
         let (group, members) = (&self.groups[0], ledger.metadata.members());
         let machines = || members.names.keys().map(|it| group.machine_of(*it));

@@ -25,12 +25,14 @@ pub(crate) struct Timeout {
 }
 
 impl Timeout {
-    /// `absent_at` is when the process was last paused, stopping or down.
+    /// `absent_at` is when the process was last paused, stopping or down. `quorum_trip` is its round trip to the
+    /// quickest quorum that it can reach.
     pub(super) fn observe(
         &mut self,
         world: &World,
         published: Option<&Published>,
         absent_at: Micros,
+        quorum_trip: Micros,
     ) {
         let now = world.now();
         let timing = world.setup.timing;
@@ -45,12 +47,14 @@ impl Timeout {
         let is_fresh = absent_at < fresh_from;
         let is_new_contact = std::mem::replace(&mut self.contact, status.contact) != status.contact;
         let leads = status.role == RoleKind::Leader;
+        let campaigns = matches!(status.role, RoleKind::PreCandidate | RoleKind::Candidate);
         let state = Observed {
             term: status.hard.term,
             last: status.last.index,
             commit: status.commit,
             contact: status.contact.filter(|_| is_new_contact && is_fresh),
             round_trip: if leads { world.network.borrow().longest_round_trip() } else { 0 },
+            pre_vote_trip: if campaigns { quorum_trip } else { 0 },
         };
         let configured = (timing.election_min_ms * MILLISECOND, world.setup.election());
         self.limit.observe(state, (self.unseen_from, now), configured);

@@ -143,6 +143,13 @@ impl Network {
         }
     }
 
+    /// The longest round trip that the link between two machines has now.
+    pub(crate) fn round_trip(&self, a: usize, b: usize) -> Micros {
+        let links = [&self.links[a][b], &self.links[b][a]];
+        links.iter().map(|it| it.extra_latency + it.longest_queue).sum::<Micros>()
+            + 3 * self.latency
+    }
+
     /// The longest round trip that the links have now.
     pub(crate) fn longest_round_trip(&self) -> Micros {
         let delays = self.links.iter().flatten().map(|it| it.extra_latency + it.longest_queue);
