@@ -2,13 +2,14 @@
 //!
 //! The checks run inside SQLite, so they also cover defaults, views, triggers, and a `'now'` in a parameter or a row.
 
+use crate::STRICT_FUNCTIONS;
 use crate::statement::{Rows, Value, is_among, rejection};
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::hooks::Action;
+use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, Result, params_from_iter};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The functions that depend on chance, the clock, the connection or the build, with their numbers of arguments.
 const LOCAL_FUNCTIONS: [(&str, i32); 13] = [
@@ -46,15 +47,20 @@ pub(crate) const LOCAL_TABLES: [&str; 3] = ["DBSTAT", "SQLITE_MASTER", "SQLITE_S
 
 /// The checks of one connection.
 pub(crate) struct Checks {
+    /// The cluster's version, which decides what is rejected.
+    pub(crate) version: u16,
     has_largest_rowid: Arc<AtomicBool>,
 }
 
 impl Checks {
-    pub(crate) fn install(writer: &Connection) -> Result<Self> {
+    pub(crate) fn install(writer: &Connection, version: u16) -> Result<Self> {
         let innocuous = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
         for (name, count) in LOCAL_FUNCTIONS {
             let fail = move |_: &Context<'_>| Err::<Value, _>(differs(name));
             writer.create_scalar_function(name, count, innocuous, fail)?;
+        }
+        if version >= STRICT_FUNCTIONS {
+            forbid_tokenizers(writer)?;
         }
         let deterministic = innocuous | FunctionFlags::SQLITE_DETERMINISTIC;
         for (name, count, time_at) in DATE_FUNCTIONS {
@@ -71,7 +77,38 @@ impl Checks {
             }
         }))?;
         writer.flush_prepared_statement_cache();
-        Ok(Self { has_largest_rowid })
+        Ok(Self { version, has_largest_rowid })
+    }
+
+    /// Runs an `ALTER`, and rejects it if it names a function that was replaced.
+    ///
+    /// `ADD CHECK` tests the existing rows with SQLite's own functions, and not with their replacements. The authorizer
+    /// sees the constraint's functions before that test, so the reply does not depend on the test's result.
+    pub(crate) fn judge_alter(
+        &self,
+        writer: &Connection,
+        alter: impl FnOnce() -> Result<Rows>,
+    ) -> Result<Rows> {
+        if self.version < STRICT_FUNCTIONS {
+            return alter();
+        }
+        let denied = Arc::new(OnceLock::new());
+        let first = Arc::clone(&denied);
+        writer.authorizer(Some(move |context: AuthContext<'_>| match context.action {
+            AuthAction::Function { function_name } if is_replaced(function_name) => {
+                first.get_or_init(|| function_name.to_owned());
+                Authorization::Deny
+            }
+            _ => Authorization::Allow,
+        }))?;
+        let result = alter();
+        writer.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)?;
+        match denied.get() {
+            Some(name) => Err(rejection(format!(
+                "`{name}` could differ between members in `ALTER TABLE`; put the constraint into `CREATE TABLE`"
+            ))),
+            None => result,
+        }
     }
 
     /// Runs a statement, and rejects it if it writes the largest rowid, after which SQLite picks rowids at random.
@@ -88,6 +125,27 @@ impl Checks {
             result => result,
         }
     }
+}
+
+fn is_replaced(function: &str) -> bool {
+    is_among(function, &LOCAL_FUNCTIONS.map(|(name, _)| name))
+        || is_among(function, &DATE_FUNCTIONS.map(|(name, ..)| name))
+}
+
+/// Replaces `fts3_tokenizer`, which returns an address in this process, or registers one for SQLite to call.
+pub(crate) fn forbid_tokenizers(connection: &Connection) -> Result<()> {
+    for count in [1, 2] {
+        let fail = |_: &Context<'_>| {
+            Err::<Value, _>(Error::UserFunctionError("`fts3_tokenizer` is not supported".into()))
+        };
+        connection.create_scalar_function(
+            "fts3_tokenizer",
+            count,
+            FunctionFlags::SQLITE_UTF8,
+            fail,
+        )?;
+    }
+    Ok(())
 }
 
 fn differs(name: &str) -> Error {

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `random()`, `randomblob()`, `CURRENT_TIMESTAMP`, and date functions with `'now'`, `'localtime'` or `'utc'` | Each member would get another value. The statement fails when it calls one, also through a default, a view or a trigger. Pass such values as parameters. |
 //! | `changes()`, `total_changes()`, `last_insert_rowid()`, `sqlite_version()`, `sqlite_schema` and `dbstat` | They depend on the member. Use `RETURNING`, or a query. |
+//! | `ALTER TABLE ... ADD CHECK` with one of these functions, or with any date function | SQLite would test the existing rows without the example's guards. Put the constraint into `CREATE TABLE`. |
+//! | `fts3_tokenizer()`, also in a query | It reads and writes addresses of the process. |
 //! | the largest rowid | SQLite would pick the next ones at random. |
 //! | several statements in one command | A command is one statement. A trigger's body may have several. |
 //! | `COMMIT`, `INSERT OR ROLLBACK` and the like | They would end the transaction of a whole batch. |
@@ -46,6 +48,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The version that rejects nondeterministic SQL. Older entries must still have the effect that they had.
 const DETERMINISTIC: u16 = 1;
+/// The version that also rejects `fts3_tokenizer`, and the guarded functions in `ADD CHECK`.
+const STRICT_FUNCTIONS: u16 = 2;
 /// The length of the WAL at which a checkpoint is due. It is SQLite's default, about 4 MiB.
 const CHECKPOINT_FRAMES: i64 = 1000;
 /// The size to which the WAL shrinks after a large transaction or a long reader.
@@ -135,7 +139,7 @@ impl Store for Sqlite {
     type Reader = Connection;
 
     const NAME: &'static str = "sqlite";
-    const VERSION: u16 = DETERMINISTIC;
+    const VERSION: u16 = STRICT_FUNCTIONS;
 
     fn open(directory: &Directory) -> Result<Self> {
         let path = directory.path().join("data.sqlite");
@@ -163,8 +167,9 @@ impl Store for Sqlite {
         context: &Context,
     ) -> Result<Self::Reply> {
         let Writing { transaction, checks } = writing;
-        if context.version() >= DETERMINISTIC && checks.is_none() {
-            **checks = Some(Checks::install(transaction)?);
+        let version = context.version();
+        if version >= DETERMINISTIC && checks.as_ref().is_none_or(|it| it.version != version) {
+            **checks = Some(Checks::install(transaction, version)?);
         }
         if let Err(why) = statement.check(checks.as_ref()) {
             return Ok(Err(why));
@@ -208,6 +213,7 @@ impl Store for Sqlite {
     fn reader(&self) -> Result<Connection> {
         let reader = Connection::open_with_flags(&self.path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
         configure(&reader)?;
+        determinism::forbid_tokenizers(&reader)?;
         // `BEGIN` alone takes no snapshot. The first read does.
         reader.execute_batch("BEGIN; SELECT 1 FROM sqlite_schema LIMIT 1;")?;
         Ok(reader)

@@ -132,7 +132,11 @@ impl Statement {
     ) -> rusqlite::Result<Rows> {
         writer.prepare_cached("SAVEPOINT command")?.execute([])?;
         let run = || self.run(writer);
-        let run = || if self.starts_with(&[ALTER]) { alter::checked(writer, run) } else { run() };
+        let alter = || match checks {
+            Some(checks) => checks.judge_alter(writer, run),
+            None => run(),
+        };
+        let run = || if self.starts_with(&[ALTER]) { alter::checked(writer, alter) } else { run() };
         let result = match checks {
             Some(checks) => checks.judge(run),
             None => run(),

@@ -85,3 +85,77 @@ fn the_largest_rowid_of_an_earlier_entry_does_not_reject_a_later_statement() -> 
     }
     Ok(())
 }
+
+#[test]
+fn a_new_constraint_cannot_read_the_clock_or_chance() -> Result<()> {
+    let mut member = Member::inheriting(
+        "CREATE TABLE t (expires, date, day AS (date(expires, 'unixepoch')));
+         INSERT INTO t VALUES (9999999999, 'now');",
+    )?;
+    let before = member.export()?;
+    for constraint in [
+        "CHECK (expires > unixepoch())",
+        // SQLite's own test fails here. The reply must be the same.
+        "CHECK (expires < unixepoch())",
+        "CONSTRAINT named CHECK (\"RANDOM\" /* none */ () != 0)",
+        "CHECK (CURRENT_TIMESTAMP > '2000')",
+        "CHECK (julianday(date) > 0)",
+        "CHECK (total_changes() >= 0)",
+    ] {
+        let why =
+            member.execute(&format!("ALTER TABLE t ADD {constraint}"))?.expect_err(constraint);
+        assert!(why.contains("could differ between members"), "{constraint}: {why}");
+        assert!(member.export()? == before, "{constraint}");
+    }
+    let column = "ALTER TABLE t ADD since DEFAULT 1 CHECK (since < unixepoch())";
+    member.execute(column)?.expect_err("the constraint holds only by SQLite's own clock");
+    for harmless in [
+        "ALTER TABLE t ADD since DEFAULT 1 CHECK (since < unixepoch('2020-01-01'))",
+        "ALTER TABLE t ADD CHECK (length(date) > 0 AND day > '2000')",
+        "ALTER TABLE t ALTER day SET NOT NULL",
+        "ALTER TABLE t ADD year AS (strftime('%Y', day))",
+        "ALTER TABLE t RENAME expires TO ends",
+        "ALTER TABLE t DROP year",
+        "ALTER TABLE t RENAME TO offers",
+    ] {
+        let result = member.execute(harmless)?;
+        assert!(result.is_ok(), "{harmless}: {result:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_generated_column_cannot_read_the_clock_for_a_new_constraint() -> Result<()> {
+    let mut member = Member::inheriting(
+        "CREATE TABLE t (word); INSERT INTO t VALUES ('now'); ALTER TABLE t ADD at AS (unixepoch(word));",
+    )?;
+    for sql in ["ALTER TABLE t ADD CHECK (at > 0)", "ALTER TABLE t ALTER at SET NOT NULL"] {
+        let why = member.execute(sql)?.expect_err(sql);
+        assert!(why.contains("non-deterministic"), "{sql}: {why}");
+    }
+    Ok(())
+}
+
+#[test]
+fn no_statement_reaches_the_address_of_a_tokenizer() -> Result<()> {
+    let mut member = Member::new()?;
+    for sql in ["SELECT fts3_tokenizer('simple')", "SELECT fts3_tokenizer('new', x'00')"] {
+        let why = member.execute(sql)?.expect_err(sql);
+        assert!(why.contains("not supported"), "{sql}: {why}");
+        let why = member.query(sql).expect_err(sql).to_string();
+        assert!(why.contains("not supported"), "{sql}: {why}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_entry_of_version_1_keeps_its_effect_until_the_cluster_migrates() -> Result<()> {
+    let mut member = Member::inheriting("CREATE TABLE t (a)")?;
+    for sql in ["ALTER TABLE t ADD CHECK (date(a) > '2000')", "SELECT fts3_tokenizer('simple')"] {
+        member.execute_at(1, sql)??;
+    }
+    for sql in ["ALTER TABLE t ADD CHECK (date(a) > '2001')", "SELECT fts3_tokenizer('simple')"] {
+        member.execute(sql)?.expect_err("the cluster has migrated");
+    }
+    Ok(())
+}
