@@ -349,7 +349,9 @@ fn a_logged_in_operator_is_told_how_to_ask_a_node_that_waits_for_a_restore() {
     done(&as_alice(&trio, &["login", "alice"]));
     done(&as_alice(&trio, &["export", text(&image)]));
     trio.stop_all();
-    (0..3).for_each(|node| drop(done(&restore(&trio, node, &[text(&image)]))));
+    for node in 0..3 {
+        done(&restore(&trio, node, &[text(&image), "--accept-returning-access"]));
+    }
     (1..3).for_each(|node| _ = trio.start(node, binary(), &[]));
     sleep(Duration::from_secs(2));
     let why = last_words(&as_alice(&trio, &["health", "--timeout", "2"]), 3);

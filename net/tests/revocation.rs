@@ -187,7 +187,7 @@ fn an_unreadable_state_needs_consent_and_lost_or_expired_access_does_not() {
 }
 
 #[test]
-fn a_member_that_lagged_during_the_backup_needs_no_consent() {
+fn a_member_that_lagged_during_the_backup_reports_no_certain_return() {
     let _testbed = Testbed::start();
     let dir = tempfile::tempdir().expect("a directory");
     let image = dir.path().join("image");
@@ -198,7 +198,8 @@ fn a_member_that_lagged_during_the_backup_needs_no_consent() {
     let add = ["user", "add", "alice", "--admin", "--data-dir", text(&data)];
     done(&fed(dir.path(), &add, PASSWORD));
     done(&holdfast(&["export", text(&image), "--local", "--data-dir", text(&data)]));
-    assert!(done(&restore(&trio, 2, &[text(&image)])).contains("not newer than the image"));
+    let said = done(&restore(&trio, 2, &[text(&image), CONSENT]));
+    assert!(said.contains("not newer than the image") && !said.contains("returns:"), "{said}");
 }
 
 #[test]
@@ -299,16 +300,16 @@ fn a_member_that_missed_a_revocation_cannot_vouch_for_the_absent_majority() {
 
     let with =
         |node, members| restore(&trio, node, &[text(&image), "--dry-run", "--members", members]);
-    done(&with(2, "n2,n3"));
+    assert_eq!(with(2, "n2,n3").status.code(), Some(1));
     assert!(stdout(&with(1, "n2,n3")).contains("returns: user contractor"));
 
     let third = trio.data(2);
     let recovery = holdfast(&["recover", text(&third)]);
-    let alone = restore(&trio, 2, &[text(&image), "--members", "n3"]);
-    assert!(stderr(&alone).contains("(n1, n2)"), "{}", stderr(&alone));
+    let first = restore(&trio, 2, &[text(&image), "--members", "n3,n1,n2"]);
+    assert!(stderr(&first).contains("(n1, n2)"), "{}", stderr(&first));
     done(&holdfast(&["recover", text(&third), "--set-aside"]));
     let import = holdfast(&["import", text(&image), "--name", "n3", "--data-dir", text(&third)]);
-    for rejected in [recovery, alone, import] {
+    for rejected in [recovery, first, import] {
         assert_eq!(rejected.status.code(), Some(1));
         assert!(stderr(&rejected).contains("may return: user contractor"), "{}", stderr(&rejected));
     }

@@ -49,8 +49,7 @@ pub fn restore_member(
     let (_lock, disk) = files::lock(&open_owned(dir)?)?;
     let occupant = Occupant::of_own_directory(&disk)?;
     check_owner(&disk, occupant, name)?;
-    let comparison =
-        Comparison::of(&image, &disk, &other_members(name, members))?.permit(access)?;
+    let comparison = Comparison::of(&image, &disk)?.permit(access)?;
     let contents = image.contents;
     let redundant = (occupant == Occupant::Member).then(|| redundant_files(&disk));
     let room = Room::of(&disk, redundant.as_ref()).map_err(failed)?;
@@ -78,11 +77,6 @@ pub fn restore_member(
     disk.sync_dir("").map_err(failed)?;
     let kept = files::last_member_set_aside(&disk).map_err(failed)?;
     Ok(Restored { contents, kept, comparison })
-}
-
-/// The members of a restore, except the node `name`.
-pub fn other_members(name: &str, members: &[String]) -> Vec<String> {
-    members.iter().filter(|member| *member != name).cloned().collect()
 }
 
 fn identity_name(disk: &RealDisk) -> Option<String> {

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a restore continues without the operator's consent only if the replaced states show that no access returns.
 //!
-//! A quorum has every committed revocation. Each node of a restore makes this comparison, so one of them sees the
-//! revocation, unless the voters that take no part in the restore are a quorum by themselves.
+//! One node's state shows that only if no quorum can commit a revocation without it. The other nodes of a restore do
+//! not count, because the first one serves whether or not they have made the comparison.
 
 use super::import::{Occupant, take_rest};
 use super::inventory::{Inventory, Item};
@@ -48,8 +48,8 @@ pub enum Replaced {
 pub enum Doubt {
     /// The member may have lost entries that it had acknowledged.
     Fenced,
-    /// These voters are a quorum, and take no part in the restore.
-    AbsentQuorum { voters: Vec<String> },
+    /// These other voters are a quorum by themselves.
+    OtherQuorum { voters: Vec<String> },
 }
 
 /// What a restore changes.
@@ -66,13 +66,11 @@ pub struct Comparison {
     pub vanishes: Vec<Item>,
 }
 
-/// Verifies an image, and compares it with the state in `dir`. `others` are the other nodes of the restore. This changes
-/// nothing, and the node may be running.
+/// Verifies an image, and compares it with the state in `dir`. This changes nothing, and the node may be running.
 pub fn compare(
     image: &mut dyn Read,
     image_name: &str,
     dir: &Path,
-    others: &[String],
 ) -> Result<(Contents, Comparison), RestoreError> {
     let mut verifier = Inventory::verifier();
     let image = take_rest(&mut verifier, image).and_then(|()| Inventory::of(verifier));
@@ -81,7 +79,7 @@ pub fn compare(
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Comparison::empty(Replaced::Missing).with_revocable(&image)
         }
-        _ => Comparison::of(&image, &open_owned(dir)?, others)?,
+        _ => Comparison::of(&image, &open_owned(dir)?)?,
     };
     Ok((image.contents, comparison))
 }
@@ -98,11 +96,7 @@ impl Comparison {
     }
 
     /// Compares with the member in a directory, or else with the one that was last set aside there.
-    pub(super) fn of(
-        image: &Inventory,
-        disk: &RealDisk,
-        others: &[String],
-    ) -> Result<Self, RestoreError> {
+    pub(super) fn of(image: &Inventory, disk: &RealDisk) -> Result<Self, RestoreError> {
         let failed = |error: io::Error| unusable(disk.root(), &error);
         let old = if Occupant::of_own_directory(disk)? == Occupant::Member {
             disk.clone()
@@ -111,17 +105,13 @@ impl Comparison {
         } else {
             return Ok(Self::empty(Replaced::Missing).with_revocable(image));
         };
-        Ok(Self::with_member(image, &old, others).unwrap_or_else(|why| {
+        Ok(Self::with_member(image, &old).unwrap_or_else(|why| {
             Self::empty(Replaced::Unreadable { why: why.to_string() }).with_revocable(image)
         }))
     }
 
     /// Compares with the last state of a member, even of a fenced one.
-    fn with_member(
-        image: &Inventory,
-        disk: &RealDisk,
-        others: &[String],
-    ) -> Result<Self, RestoreError> {
+    fn with_member(image: &Inventory, disk: &RealDisk) -> Result<Self, RestoreError> {
         // This takes no lock. The verifier detects a state that a running node has changed meanwhile.
         let mut state = offline::read(disk, 0, true, true)??;
         if state.lost.is_some() || state.last.index < state.committed {
@@ -135,10 +125,9 @@ impl Comparison {
         } else {
             (Self::of_difference(image, &old), &state.membership)
         };
-        let takes_part = |name: &String| *name == state.identity.name || others.contains(name);
         let doubt = match state.fenced {
             Some(_) => Some(Doubt::Fenced),
-            None => absent_quorum(membership, takes_part),
+            None => other_quorum(membership, &state.identity.name),
         };
         Ok(match doubt {
             Some(_) => Self { doubt, ..comparison.with_revocable(image) },
@@ -183,14 +172,14 @@ impl Comparison {
 }
 
 /// During a membership change, either set of voters may have continued alone.
-fn absent_quorum(membership: &Membership, takes_part: impl Fn(&String) -> bool) -> Option<Doubt> {
-    let absent_majority = |set: &Vec<MemberId>| {
+fn other_quorum(membership: &Membership, own_name: &str) -> Option<Doubt> {
+    let other_majority = |set: &Vec<MemberId>| {
         let names = set.iter().map(|member| membership.name_of(*member));
-        let mut voters = Vec::from_iter(names.filter(|name| !takes_part(name)));
+        let mut voters = Vec::from_iter(names.filter(|name| name != own_name));
         voters.sort();
-        (2 * voters.len() > set.len()).then_some(Doubt::AbsentQuorum { voters })
+        (2 * voters.len() > set.len()).then_some(Doubt::OtherQuorum { voters })
     };
-    [&membership.voters, &membership.outgoing].into_iter().find_map(absent_majority)
+    [&membership.voters, &membership.outgoing].into_iter().find_map(other_majority)
 }
 
 /// True if the image is a later state of the same history, as it is for a member that lagged during the backup.
@@ -204,9 +193,9 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fenced => write!(f, "This member is fenced, so it may have lost a revocation."),
-            Self::AbsentQuorum { voters } => write!(
+            Self::OtherQuorum { voters } => write!(
                 f,
-                "The voters that take no part in this restore ({}) may have committed a revocation that this node has missed.",
+                "The other voters ({}) may have committed a revocation that this node has missed.",
                 voters.join(", ").escape_debug()
             ),
         }

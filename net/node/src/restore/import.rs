@@ -129,7 +129,7 @@ fn restore_if_it_fits(
                 "import into another directory with --data-dir",
             ));
         }
-        Comparison::of(&inventory, disk, &[])?.permit(access)?;
+        Comparison::of(&inventory, disk)?.permit(access)?;
     }
     let contents = inventory.contents;
     if matches!(origin, Origin::Restore(_, verified) if *verified != contents) {

@@ -13,7 +13,7 @@ pub mod recover;
 mod space;
 mod undo;
 
-pub use cluster::{Restored, other_members, restore_member};
+pub use cluster::{Restored, restore_member};
 pub use comparison::{Comparison, Doubt, Replaced, ReturningAccess, compare};
 pub(crate) use expected::Expected;
 pub use import::{import, import_named};

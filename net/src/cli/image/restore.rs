@@ -6,9 +6,7 @@ use crate::cli::{print_line, say};
 use clap::Args;
 use holdfast_fsm::backup::Contents;
 use holdfast_host::config::path;
-use holdfast_node::restore::{
-    Restored, ReturningAccess, compare, other_members, restore_member, undo,
-};
+use holdfast_node::restore::{Restored, ReturningAccess, compare, restore_member, undo};
 use holdfast_node::stderr::format_time;
 use serde_json::json;
 use std::io::Read;
@@ -57,16 +55,15 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let dir = path::absolute("data_dir", &dir).map_err(|why| Failure::usage(why.to_string()))?;
     let Some(file) = args.file else { return put_back(&dir, args.json) };
     let access = args.access.returning();
+    if args.dry_run {
+        return preview(&file, &dir, access, args.json);
+    }
     let name = args.name.or(settings.name);
     let mut listed =
         Vec::from_iter(settings.initial_members.into_iter().flatten().map(|member| member.name));
     // A node that has joined later need not list itself.
     listed.extend(name.clone().filter(|name| !listed.is_empty() && !listed.contains(name)));
     let members = if args.members.is_empty() { listed } else { names(&args.members) };
-    if args.dry_run {
-        let others = other_members(name.as_deref().unwrap_or_default(), &members);
-        return preview(&file, &dir, &others, access, args.json);
-    }
     let name = required(name, "--name")?;
     let first = required(members.first(), "--members")?;
     if file == Path::new("-") || file.exists() && !file.is_file() {
@@ -112,16 +109,10 @@ pub(in crate::cli) fn restore(args: RestoreArgs) -> Result<(), Failure> {
 }
 
 /// Prints what a restore would change.
-fn preview(
-    file: &Path,
-    dir: &Path,
-    others: &[String],
-    access: ReturningAccess,
-    as_json: bool,
-) -> Result<(), Failure> {
+fn preview(file: &Path, dir: &Path, access: ReturningAccess, as_json: bool) -> Result<(), Failure> {
     let mut image = Input::open(file, "verified", "restore")?;
     let image_name = image.name.clone();
-    let (contents, comparison) = compare(&mut image, &image_name, dir, others)?;
+    let (contents, comparison) = compare(&mut image, &image_name, dir)?;
     warn_of_streams(&contents);
     let modified = modified(file);
     let mut json = super::json(&contents);
