@@ -163,9 +163,24 @@ fn a_deletion_covers_the_whole_prefix_and_spares_all_other_keys() {
     let left = [("app", "ours"), ("app/lock", "held"), ("app/new", "1"), ("app0", "ours")];
     assert_eq!(contents(dev.http), dump_of(&left));
 
-    let output = run(&["--prefix", "app/", "--overwrite"], &dump_of(&[("app", "theirs")]));
+    let output = run(&[&flags[..], &["--overwrite"]].concat(), &dump_of(&[("app", "theirs")]));
     assert!(stderr(&output).contains("does not start with --prefix"), "{}", stderr(&output));
     assert_eq!(contents(dev.http), dump_of(&left));
+}
+
+#[test]
+fn large_values_of_a_rehearsal_are_replaced_and_deleted() {
+    let _testbed = Testbed::start();
+    let (dir, dev) = Dev::temporary(1, &[]);
+    let large = "x".repeat(1_000_000);
+    let names = Vec::from_iter((10..78).map(|number| number.to_string()));
+    for name in &names {
+        put(dev.http, name, &large);
+    }
+    let later = dump_of(&Vec::from_iter(names[..34].iter().map(|name| (&name[..], "small"))));
+    let flags = ["--overwrite", "--other-keys", "delete", "--prefix", ""];
+    done(&import(dir.path(), &dev.url(0), &flags, &later));
+    assert_eq!(contents(dev.http), later);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::etcd_dump::{self, Item, RECORD_BYTES_MAX, Record};
 use super::values::shown;
 use gateway::{Gateway, OPERATIONS_MAX, Operation};
 use holdfast_env::{self as env, process};
-use holdfast_fsm::mvcc::{KEY_MAX, REQUEST_BYTES_MAX, Rejection};
+use holdfast_fsm::mvcc::{CHANGED_BYTES_MAX, KEY_MAX, REQUEST_BYTES_MAX, Rejection};
 use holdfast_fsm::rules::KV_RESERVED;
 use holdfast_node::stderr::say;
 use hyper::Method;
@@ -26,6 +26,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// The number of keys that are parsed ahead of the writes.
 const READ_AHEAD: usize = 16;
+/// A transaction may remove only so many bytes, and each old value may be as large as a request.
+const REPLACED_MAX: usize = CHANGED_BYTES_MAX / REQUEST_BYTES_MAX;
 /// How many keys are named for each kind of difference.
 const NAMED_MAX: usize = 10;
 const SOURCE: &str = r#"the output of `etcdctl get "" --prefix -w json`"#;
@@ -169,6 +171,10 @@ impl Import<'_> {
     async fn run(&mut self) -> Result<(), Failure> {
         // Only a dump that was read to its end shows which keys it lacks.
         self.copy().await?;
+        // A rejected key may mean a wrong prefix, under which every key would seem to be left over.
+        if self.counts.rejected > 0 {
+            return Ok(());
+        }
         self.settle_other_keys().await
     }
 
@@ -187,6 +193,7 @@ impl Import<'_> {
         let mut batch = Vec::<Record>::new();
         let mut bytes = 0;
         let mut has_values = false;
+        let keys_max = if args.overwrite { REPLACED_MAX } else { OPERATIONS_MAX };
         while let Some(item) = records.recv().await {
             let record = match item {
                 Item::Key(record) => record,
@@ -205,7 +212,7 @@ impl Import<'_> {
                 continue;
             }
             // Pages of a dump may overlap.
-            let is_full = batch.len() == OPERATIONS_MAX || bytes + size > REQUEST_BYTES_MAX;
+            let is_full = batch.len() == keys_max || bytes + size > REQUEST_BYTES_MAX;
             if is_full || batch.iter().any(|earlier| earlier.key == record.key) {
                 self.write(&std::mem::take(&mut batch)).await?;
                 bytes = 0;
@@ -287,7 +294,7 @@ impl Import<'_> {
             }
             Some(OtherKeys::Keep) => self.counts.other += others.len(),
             Some(OtherKeys::Delete) => {
-                for batch in others.chunks(OPERATIONS_MAX) {
+                for batch in others.chunks(REPLACED_MAX) {
                     if !self.args.dry_run {
                         self.gateway.failing(batch.to_vec(), Operation::Delete).await?;
                     }
