@@ -87,6 +87,8 @@ fn a_version_of_a_deleted_stream_never_matches_its_successor() {
         }
         let incarnation = format!("--incarnation {}", page()["incarnation"]);
         assert_eq!(said(&trio, &format!("read s --after 2 {incarnation}")), "c\n");
+        let mixed = format!("read s --after 2 {} {incarnation}", outdated[1]);
+        assert!(stderr(&run(&trio, &mixed)).contains("wrong_incarnation"), "{mixed}");
         outdated.extend([current, incarnation]);
     }
 }

@@ -1,7 +1,7 @@
 //! The JSON Schemas of a topic's records. Schemas are added and never replaced.
 
 use super::preconditions::Preconditions;
-use super::topics::{Tagged, TopicWrite, checks, rejected, visible};
+use super::topics::{Tagged, TopicWrite, checks, rejected, schema_tag, visible};
 use super::{Consistency, Context, Read, Service, page_size};
 use crate::schema::{self, require_usable, valid_json};
 use bytes::Bytes;
@@ -60,12 +60,6 @@ pub struct Checked {
     why: Option<String>,
 }
 
-/// The entity tag of the schema that the entry `added` gave to this incarnation of a topic. It has no version number,
-/// because a recreated topic and a restored cluster use those again.
-pub fn tag(incarnation: u64, added: u64) -> String {
-    format!("\"{incarnation}-{added}\"")
-}
-
 /// A schema that the caller has read, and may therefore validate documents against.
 pub struct Readable {
     schema: Schema,
@@ -79,7 +73,7 @@ impl Readable {
     }
 
     pub fn tag(&self) -> String {
-        tag(self.incarnation, self.schema.added)
+        schema_tag(self.incarnation, self.schema.added)
     }
 
     pub async fn check(self, document: Bytes) -> Result<Checked, Error> {
@@ -153,7 +147,7 @@ impl Service {
             let listed = |Schema { version, document, added, .. }| SchemaListed {
                 added,
                 bytes: document.len() as u64,
-                tag: tag(topic.topic.stamp.incarnation, added).trim_matches('"').to_owned(),
+                tag: schema_tag(topic.topic.stamp.incarnation, added).trim_matches('"').to_owned(),
                 version,
             };
             Ok((

@@ -11,6 +11,7 @@ use super::{Context, Need, Service};
 use calls::{GroupRequest, broken, done, not_found};
 use history::{First, Meant, NO_INCARNATION};
 use holdfast_consensus::LogId;
+use holdfast_fsm::command::kind;
 use holdfast_fsm::records::Stream;
 use holdfast_fsm::streams::{
     self, Ack, Append, Change, Settings, StreamAnswer, StreamCommand, StreamOperation,
@@ -154,16 +155,24 @@ impl Target<'_> {
         version: u64,
         history: Option<&str>,
     ) -> Result<Written, Error> {
+        let is_append = matches!(deed, StreamOperation::Append(_));
         let (ticket, command) = self.command(deed)?;
         let group = self.group().await?;
         let node = self.group_request.node;
-        let required = match history::meant(node, &group, version, history, self.incarnation)? {
+        // A member of 0.2.0 rejects an append with a `history`, so a client cannot send one until all are upgraded.
+        if !(is_append && node.has_member_without(kind::DELETE_UNALTERED_TOPIC)) {
+            history::require_after_restore(node, &group, version, history)?;
+        }
+        let meant = history::meant(node, &group, version, history, self.incarnation)?;
+        let required = match meant {
             Meant::Current => None,
             Meant::Incarnation(incarnation) => Some(incarnation),
-            Meant::First => match history::first(&self.group_request, &group, &self.name).await? {
-                First::Recorded(incarnation) | First::Live(incarnation) => Some(incarnation),
-                First::Missing => Some(NO_INCARNATION),
-            },
+            Meant::First | Meant::FirstIf(_) => {
+                match history::first(&self.group_request, &group, &self.name).await? {
+                    First::Recorded(first) | First::Live(first) => meant.required(first),
+                    First::Missing => Some(NO_INCARNATION),
+                }
+            }
         };
         written(&self.group_request, &group, &self.name, ticket, &requiring(command, required))
             .await

@@ -77,6 +77,12 @@ impl Service {
     }
 }
 
+/// The entity tag of the schema that the entry `added` gave to this incarnation of a topic. It has no version number,
+/// because a recreated topic and a restored cluster use those again.
+pub fn schema_tag(incarnation: u64, added: u64) -> String {
+    format!("\"{incarnation}-{added}\"")
+}
+
 /// The entity tag of a topic. It starts with the incarnation, which is unique, and has a version once the topic was
 /// altered.
 pub fn tag(incarnation: u64, version: u64) -> String {

@@ -119,6 +119,11 @@ impl Node {
         self.host.member_builds().into_iter().map(|it| self.levels.of(it)).collect()
     }
 
+    /// True if a member has announced that it lacks this entry type.
+    pub fn has_member_without(&self, kind: u16) -> bool {
+        self.levels().iter().any(|level| level.runs.as_ref().is_some_and(|it| it.1 < kind))
+    }
+
     /// The newest entry type that the store has applied.
     fn used_type(&self) -> u16 {
         self.view().and_then(|view| view.newest_type().ok()).unwrap_or(0)

@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use holdfast_fsm::topics::{SCHEMA_MAX, TopicRule};
 use holdfast_node::error::Error;
-use holdfast_service::schemas::tag;
+use holdfast_service::topics::schema_tag;
 use holdfast_service::{Context, Read, Service};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -50,7 +50,7 @@ pub(super) async fn add(
     let document = text_body(body, SCHEMA_MAX, larger).await?;
     let added = service.add_schema(&cx, name, &conditions, document).await?;
     let location = format!("/v1/topics/{}/schemas/{}", added.name, added.schema);
-    let headers = [(LOCATION, location), (ETAG, tag(added.incarnation, added.index))];
+    let headers = [(LOCATION, location), (ETAG, schema_tag(added.incarnation, added.index))];
     Ok((StatusCode::CREATED, headers, Json(added)))
 }
 

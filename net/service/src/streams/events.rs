@@ -143,6 +143,7 @@ impl Service {
         let group = group_request.group().await?.ok_or_else(|| not_found(&name))?;
         group_request.fresh(&group, query.level).await?;
         let version = query.after.unwrap_or(0);
+        history::require_after_restore(node, &group, version, query.history.as_deref())?;
         let mut meant =
             history::meant(node, &group, version, query.history.as_deref(), query.incarnation)?;
         let view = node.reader_of(group.view());
@@ -159,12 +160,7 @@ impl Service {
             let read = found.value.ok_or_else(|| not_found(&name))?;
             let incarnation = read.stream.incarnation;
             let first = recorded.unwrap_or(incarnation);
-            let wanted = match meant {
-                Meant::Current => None,
-                Meant::First => Some(first),
-                Meant::Incarnation(wanted) => Some(wanted),
-            };
-            must_be(&name, wanted, incarnation)?;
+            must_be(&name, meant.required(first), incarnation)?;
             // A read that waits stays with the stream that it has found.
             meant = Meant::Incarnation(incarnation);
             // No reader can have reached this position yet. Waiting would skip the events before

@@ -30,7 +30,21 @@ pub(super) const NO_INCARNATION: u64 = 0;
 pub(super) enum Meant {
     Current,
     First,
+    /// The first stream, provided that it has this incarnation.
+    FirstIf(u64),
     Incarnation(u64),
+}
+
+impl Meant {
+    /// The incarnation that the stream must have, given that of the first stream with its name.
+    pub(super) const fn required(self, first: u64) -> Option<u64> {
+        match self {
+            Self::Current => None,
+            Self::First => Some(first),
+            Self::FirstIf(named) if named != first => Some(NO_INCARNATION),
+            Self::FirstIf(named) | Self::Incarnation(named) => Some(named),
+        }
+    }
 }
 
 /// What is known about the first stream with a name.
@@ -52,17 +66,7 @@ pub(super) fn meant(
     incarnation: Option<u64>,
 ) -> Result<Meant, Error> {
     let current = id(node, group);
-    let changed =
-        |why: String| Error::new(Kind::Gone, "history_changed", why).with("history", &*current);
     let Some(history) = history.map(str::trim) else {
-        // Nothing tells on which side of the restore a bare version was read.
-        if version > 0 && (was_abandoned(group) || was_restored(node)?) {
-            return Err(changed(format!(
-                "this cluster was restored or its streams were abandoned, so version {version} may now name another \
-                 event; read the stream again from the start, and pass the `history` of the page with every version \
-                 (`--history` on the command line)"
-            )));
-        }
         let unnamed = if version > 0 { Meant::First } else { Meant::Current };
         return Ok(incarnation.map_or(unnamed, Meant::Incarnation));
     };
@@ -70,14 +74,37 @@ pub(super) fn meant(
     if !given.eq_ignore_ascii_case(&current) {
         let why = "the streams were recovered, imported or abandoned since that page was read, so its versions may now \
                    name other events; read the stream again from the start";
-        return Err(changed(why.to_owned()));
+        return Err(changed(node, group, why.to_owned()));
     }
     let malformed = |_| Error::invalid("pass `history` exactly as a page of events has shown it");
     match (suffix.map(str::parse::<u64>).transpose().map_err(malformed)?, incarnation) {
         (None, None) => Ok(Meant::First),
         (Some(one), Some(other)) if one != other => Ok(Meant::Incarnation(NO_INCARNATION)),
-        (Some(named), _) | (None, Some(named)) => Ok(Meant::Incarnation(named)),
+        (None, Some(named)) => Ok(Meant::FirstIf(named)),
+        (Some(named), _) => Ok(Meant::Incarnation(named)),
     }
+}
+
+/// Rejects a version without a `history` after a restore. Nothing tells on which side of the restore it was read.
+pub(super) fn require_after_restore(
+    node: &Node,
+    group: &Group<RealStore>,
+    version: u64,
+    history: Option<&str>,
+) -> Result<(), Error> {
+    if history.is_none() && version > 0 && (was_abandoned(group) || was_restored(node)?) {
+        let why = format!(
+            "this cluster was restored or its streams were abandoned, so version {version} may now name another \
+             event; read the stream again from the start, and pass the `history` of the page with every version \
+             (`--history` on the command line)"
+        );
+        return Err(changed(node, group, why));
+    }
+    Ok(())
+}
+
+fn changed(node: &Node, group: &Group<RealStore>, why: String) -> Error {
+    Error::new(Kind::Gone, "history_changed", why).with("history", id(node, group))
 }
 
 /// The `history` of a page of the stream with this incarnation.

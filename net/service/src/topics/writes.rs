@@ -12,7 +12,7 @@ use crate::preconditions::Preconditions;
 use crate::read::PAGE;
 use crate::schema::require_usable;
 use crate::write::Proposal;
-use crate::{Context, Need, Service, schemas, settled};
+use crate::{Context, Need, Service, settled};
 use bytes::Bytes;
 use holdfast_consensus::{Index, LogId};
 use holdfast_env as env;
@@ -370,7 +370,15 @@ impl Service {
                 DeleteUnaltered { name: name.clone(), incarnation, version: topic.version };
             TopicOperation::Topic(TopicCommand::Delete(delete)).into()
         };
-        match self.write_topic(cx, &write, async { Ok(()) }, command).await? {
+        let with_remedy = |mut error: Error| {
+            if error.kind == Kind::PreconditionFailed || error.details.contains_key("older_member")
+            {
+                error.message += ". To delete an incarnation whatever its settings, send If-Match: \"INCARNATION-*\", \
+                                  or use `topic delete --incarnation` of this release";
+            }
+            error
+        };
+        match self.write_topic(cx, &write, async { Ok(()) }, command).await.map_err(with_remedy)? {
             (at, TopicAnswer::Deleted { incarnation }, _) => {
                 Ok(TopicDeleted { incarnation, index: at.index.0, name })
             }
@@ -514,8 +522,8 @@ fn require_conditions(
 ) -> Result<(), Error> {
     let (name, incarnation) = (&topic.topic.stamp.name, topic.topic.stamp.incarnation);
     let latest = topic.schemas.latest;
-    let schema_tag =
-        || added.map_or_else(|| "\"0\"".to_owned(), |it| schemas::tag(incarnation, it));
+    let latest_tag =
+        || added.map_or_else(|| "\"0\"".to_owned(), |it| super::schema_tag(incarnation, it));
     match tagged {
         Tagged::Settings => conditions.hold(Some(&tag(incarnation, topic.version))).map_err(|_| {
             let why = format!(
@@ -525,7 +533,7 @@ fn require_conditions(
                 .with("incarnation", incarnation)
                 .with("version", topic.version)
         }),
-        Tagged::Schema => conditions.hold(Some(&schema_tag())).map_err(|_| {
+        Tagged::Schema => conditions.hold(Some(&latest_tag())).map_err(|_| {
             let why = format!(
                 "nothing was added: the latest schema version of topic {name} is {latest}, which does not match the \
                  request's condition; read that version, and send its ETag (the TAG in `holdfast schema list`) instead \

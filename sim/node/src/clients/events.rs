@@ -314,6 +314,8 @@ impl Query {
         let current = stream(at)?.incarnation;
         let original = streams::first(log, &self.name, at);
         let implied = original.filter(|_| self.after > Some(0) || self.history.is_some());
+        // The requests have the `history` of the first stream, whatever `incarnation` they name.
+        oracle::require_incarnation(original.filter(|_| self.history.is_some()), current)?;
         oracle::require_incarnation(self.incarnation.or(implied).or(first), current)?;
         let suffix = if original == Some(current) { String::new() } else { format!("-{current}") };
         self.page(stream(at)?, history.map(|it| format!("{it}{suffix}")).as_deref())
