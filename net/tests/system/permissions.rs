@@ -55,6 +55,11 @@ fn state_is_private_and_partition_data_is_closed_to_other_accounts() {
     assert_eq!(mode(&data.join("data")), 0o750);
     dev.stop();
 
+    // The umask 002 lets the directory's own group write, which needs no access for others.
+    set_modes(0o775);
+    Dev::start_at(dir.path(), 1, port, &[]).stop();
+    assert_eq!(mode(&data.join("data")), 0o770);
+
     // A broker with another user writes here.
     set_modes(0o777);
     Dev::start_at(dir.path(), 1, port, &[]).stop();

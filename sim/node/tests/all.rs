@@ -38,6 +38,7 @@ const PLUMBING: &[(&str, &str)] = &[
     ("revision_skips", "lends the translation of revisions to a protocol"),
     ("identity", "returns a constant of the process"),
     ("timeout", "returns a setting"),
+    ("trusts_loopback", "returns a setting"),
     ("advertised_url", "returns a setting"),
     ("stream_contact_timeout", "returns a setting"),
 ];

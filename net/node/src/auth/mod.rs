@@ -397,8 +397,8 @@ fn no_administrator(config: &Config) -> Error {
     let local_access = match config.insecure_loopback {
         true => "only serves callers on this node's own machine".to_owned(),
         false => format!(
-            "only accepts the secret in a member's data directory. Commands on this node's machine use it if you set \
-             HOLDFAST_DATA_DIR={dir}. To give every caller on that machine full access, restart the node with the \
+            "only accepts the secret in a member's data directory. Commands on this node's machine use it if you run \
+             them as the node's user, without an endpoint, and with HOLDFAST_DATA_DIR={dir}. To give every caller on that machine full access, restart the node with the \
              setting insecure_loopback (HOLDFAST_INSECURE_LOOPBACK=true for `holdfast serve`)"
         ),
     };

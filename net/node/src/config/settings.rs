@@ -135,7 +135,11 @@ impl Settings {
     /// # Errors
     /// [`ConfigError`] naming the file, the line and the key.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        File::read(path).map(|(file, _)| file.settings)
+        let (file, notes) = File::read(path)?;
+        for note in notes.iter().filter(|note| note.warning) {
+            tracing::warn!("{}", note.text);
+        }
+        Ok(file.settings)
     }
 
     /// Checks all settings, and resolves the listeners' host names. Whether an address needs TLS is checked when the node

@@ -28,19 +28,21 @@ pub(super) fn restrict(data_dir: &Path) {
 /// Leaves the storage as it is if another account may write the topics. That is a broker, which may not be in the group.
 fn restrict_partitions(data_dir: &Path) -> io::Result<()> {
     const OTHERS: u32 = 0o007;
-    const SHARED_WRITES: u32 = 0o022;
+    const OTHERS_WRITE: u32 = 0o002;
     let topics = match fs::metadata(data_dir.join(TOPICS_DIR)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         found => found?,
     };
+    let path = data_dir.join(DATA_DIR);
+    let storage = fs::metadata(&path)?;
     let is_own = topics.uid() == rustix::process::geteuid().as_raw();
-    let is_shared = !is_own || topics.mode() & SHARED_WRITES != 0;
-    let storage = data_dir.join(DATA_DIR);
-    let mode = fs::metadata(&storage)?.mode();
+    // A broker in the storage's own group keeps its access.
+    let is_shared = !is_own || topics.gid() != storage.gid() || topics.mode() & OTHERS_WRITE != 0;
+    let mode = storage.mode();
     if is_shared || mode & OTHERS == 0 {
         return Ok(());
     }
-    fs::set_permissions(storage, Permissions::from_mode(mode & !OTHERS))
+    fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS))
 }
 
 fn restrict_below(dir: &Path) -> io::Result<()> {
