@@ -23,8 +23,8 @@ pub(super) struct ElectionTimer {
     asked_at: BTreeMap<MemberId, Micros>,
     /// The voters that have granted the current pre-vote, up to the first quorum.
     granted: BTreeSet<MemberId>,
-    /// The input of this step, if it is a reply to a pre-vote.
-    reply: Option<PreVoteReply>,
+    /// The replies to a pre-vote among the inputs of this step.
+    replies: Vec<PreVoteReply>,
 }
 
 #[derive(Copy, Clone, Debug)]
@@ -37,28 +37,29 @@ struct PreVoteReply {
 impl ElectionTimer {
     pub(super) fn on_message(&mut self, from: MemberId, message: &Message) {
         if let Message::VoteReply { pre: true, asked, granted, .. } = *message {
-            self.reply = Some(PreVoteReply { voter: from, granted_for: granted.then_some(asked) });
+            self.replies.push(PreVoteReply { voter: from, granted_for: granted.then_some(asked) });
         }
     }
 
-    /// The time that this step's reply to a pre-vote has at least taken. It counts only while the
+    /// The time that this step's replies to a pre-vote have at least taken. It counts only while the
     /// member campaigns, and only for the quickest quorum that has granted the pre-vote.
     pub(super) fn pre_vote_trip(&mut self, step: &Step<'_, impl StateMachine>) -> Micros {
         let is_quorum =
             |granted: &BTreeSet<_>| step.has(Quorum::Election, |it| granted.contains(&it));
         let campaigns = matches!(step.after.role, RoleKind::PreCandidate | RoleKind::Candidate);
-        let mut trip = 0;
-        if let Some(PreVoteReply { voter, granted_for }) = self.reply.take().filter(|_| campaigns) {
-            if is_quorum(&self.granted) && self.granted.contains(&voter) {
-                trip = self.asked_at.get(&voter).map_or(0, |at| step.now.saturating_sub(*at));
-            } else if granted_for == Some(step.before.term.next()) && !is_quorum(&self.granted) {
-                self.granted.insert(voter);
-            }
-        }
         for (to, message) in step.sent() {
             if let Message::Vote { pre: true, .. } = message {
                 self.asked_at.insert(to, step.now);
                 self.granted.remove(&to);
+            }
+        }
+        let mut trip = 0;
+        for PreVoteReply { voter, granted_for } in self.replies.drain(..).filter(|_| campaigns) {
+            if is_quorum(&self.granted) && self.granted.contains(&voter) {
+                let asked_at = self.asked_at.get(&voter).copied().unwrap_or(step.now);
+                trip = trip.max(step.now.saturating_sub(asked_at));
+            } else if granted_for == Some(step.before.term.next()) && !is_quorum(&self.granted) {
+                self.granted.insert(voter);
             }
         }
         trip
