@@ -5,7 +5,7 @@ holdfast dev >$work/dev.log 2>&1 &
 within 30 grep -qx ready $work/dev.log
 dev=.holdfast-dev
 
-column() { holdfast status | awk -v name="$1" -v column="$2" '$1 == name { print $column }'; }
+column() { holdfast status | awk -v name="$1" -v column="$2" '$1 == name && $2 != "keeps" { print $column }'; }
 is() { [ "$(column "$1" "$2")" = "$3" ]; } # is NAME COLUMN VALUE
 healthy() { for name in "$@"; do is "$name" 3 ok || return 1; done; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
@@ -229,6 +229,8 @@ What clients see after a restore|
 Single steps|
 Which clusters supply copies|
 Trace requests|needs a collector; see net/tests/system/traces.rs
+Resolve an uncovered copy|needs a broker that loses records; see net/tests/long/moves.rs
+Its broker is still alive|needs a broker with a lease; see net/tests/forced_moves.rs
 Troubleshooting|
 Cluster problems|
 Frequent leader changes|needs a slow network or disk
