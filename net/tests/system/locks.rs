@@ -94,7 +94,7 @@ fn an_interrupted_job_holds_the_lock_until_its_workers_have_exited() {
     dev.stop();
 }
 
-/// Whom a scheduler or an operator signals.
+/// The processes that a scheduler or an operator sends a signal to.
 #[derive(Copy, Clone, Debug)]
 enum Target {
     Holder,
